@@ -18,6 +18,7 @@ class SetReason(StrEnum):
     SCHEDULE = "schedule"
     MANUAL = "manual"
     RELEASE = "release"
+    FREQUENT = "frequent"
 
 
 @dataclass(frozen=True, slots=True)

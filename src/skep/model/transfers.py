@@ -450,6 +450,7 @@ class Reservation:
     repository: str = ""
     volume: str = ""
     creates_repository: bool = False
+    is_frequent: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,6 +12,8 @@ class Chore(StrEnum):
     """A kind of upkeep: forget old backups, delete the data that no snapshot needs, or verify the repository."""
 
     RETAIN = "retain"
+    THIN = "thin"
+    """A retention that forgets only frequent backups."""
     PRUNE = "prune"
     CHECK = "check"
 
@@ -59,6 +61,7 @@ class UpkeepRecord:
 
     checked_s: the last check that passed, or else when the repository came into use.
     retained: by subject, the ID of the backup after which its retention last ran.
+    thinned_s: by subject, the end of the frequent backup after which those were last thinned out.
     has_garbage: a retention has run since the last prune.
     is_damaged: a job has found errors, and no check of all data has passed since.
     jobs: the number of jobs that have ended.
@@ -81,6 +84,7 @@ class UpkeepRecord:
     restored_keeps: tuple[DeclaredKeep, ...] = ()
     restored_s: float = 0.0
     needs_check: bool = False
+    thinned_s: Mapping[str, float] = field(default_factory=dict)
 
     def setback(self, chore: Chore, subject: str = "") -> Setback | None:
         """The failures of this chore, if its last attempt has failed."""

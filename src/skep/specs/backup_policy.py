@@ -1,13 +1,23 @@
 """The schema of a backup policy, in a workload's mount and in a stored stack."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
 
-from skep.model.backup_policy import KEPT_MAX, STOP_DEADLINE_S, BackupPolicy, BeforeRelease, Keep, StackPolicy, While
+from skep.model.backup_policy import (
+    EVERY_MAX_S,
+    EVERY_MIN_S,
+    KEPT_MAX,
+    STOP_DEADLINE_S,
+    BackupPolicy,
+    BeforeRelease,
+    Keep,
+    StackPolicy,
+    While,
+)
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.specs.schema import After, Properties, documented
@@ -22,6 +32,13 @@ def stop_deadline_s(seconds: float) -> float:
     """Return a valid stop deadline. Raises ValueError for one that no backup could meet."""
     if seconds < 1:
         raise ValueError("must be at least 1s: every stop has a deadline")
+    return seconds
+
+
+def every_s(seconds: float) -> float:
+    """Return a valid interval of frequent backups. Raises ValueError for any other."""
+    if not EVERY_MIN_S <= seconds <= EVERY_MAX_S:
+        raise ValueError("must be from 5m to 12h")
     return seconds
 
 
@@ -66,6 +83,8 @@ class StackBackupPart(BackupPart):
 
     before_release: BeforeRelease = False
     drill: str = ""
+    every: Annotated[Duration, After(every_s)] = 0.0
+    implied_keep: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -73,7 +92,8 @@ class StackBackupPart(BackupPart):
         yield from schedule_faults(given, "Drill")
 
     def spec(self) -> StackPolicy:
-        return stack_policy(BackupPart.spec(self), before_release=self.before_release, drill=self.drill)
+        policy = stack_policy(BackupPart.spec(self), before_release=self.before_release, drill=self.drill)
+        return replace(policy, every_s=self.every, implied_keep=self.implied_keep)
 
 
 def stack_policy(shared: BackupPolicy, *, before_release: BeforeRelease, drill: str) -> StackPolicy:

@@ -19,6 +19,7 @@ NOW_S, DAY_S = datetime(2026, 6, 3, 12, tzinfo=UTC).timestamp(), 86_400
 LAST = Keep(last=1)
 BROKEN, LATER = {"missing": ("other",)}, {"is_readable": False}
 MANUAL, RELEASE = {"reason": SetReason.MANUAL}, {"reason": SetReason.RELEASE}
+FREQUENT = {"reason": SetReason.FREQUENT}
 
 
 def listing(ages: dict[float, Any]) -> Listing:
@@ -52,6 +53,10 @@ def listing(ages: dict[float, Any]) -> Listing:
         ({1: {}, 0.1: {}, 0: RELEASE}, Keep(daily=1), ("c",), "a"),
         ({2: BROKEN, 1: {}, 0: BROKEN}, LAST, (), "a"),
         ({1: RELEASE, 0: BROKEN}, LAST, (), ""),
+        ({30: {}, 20: MANUAL, 10: RELEASE, 0.1: FREQUENT, 0: FREQUENT}, LAST, (), "d"),
+        ({0.4: {}, 0.1: FREQUENT, 0: FREQUENT}, Keep(daily=1), (), "b"),
+        ({0.2: FREQUENT, 0.1: MANUAL, 0: RELEASE}, LAST, (), ""),
+        ({2: FREQUENT, 1: {}}, LAST, (), "a"),
         ({2: LATER, 1: {}, 0: LATER}, LAST, (), ""),
         ({3: {"origin": "lost"}, 2: {"cluster": "test"}, 1: {"stack": "blog"}, 0: {}}, LAST, (), ""),
         ({1: {}, 0: {"origin": "namesake"}}, LAST, (), ""),
@@ -60,6 +65,15 @@ def listing(ages: dict[float, Any]) -> Listing:
 def test_a_set_goes_as_one_with_its_seal_first(ages: Any, keep: Keep | None, spared: Any, gone: str) -> None:
     ids = snapshots_to_forget(listing(ages), Retention("prod", "shop", keep, spared), NOW_S)
     assert ids == [f"seal-{id}" for id in gone] + [f"part-{id}" for id in sorted(gone)]
+
+
+def test_frequent_dumps_neither_pile_up_nor_push_a_set_out() -> None:
+    other = {"parts": (Part("other", "part-c"),)}
+    found = listing({5: {}, 4: FREQUENT, 3: FREQUENT | other, 2: FREQUENT, 1: RELEASE, 0: FREQUENT})
+    dumps = tuple(replace(backup, seals=(), dumps_only=True) for backup in found.sets[2:])
+    found = replace(found, sets=found.sets[:2], dumps=dumps)
+    assert snapshots_to_forget(found, Retention("prod", "shop", LAST), NOW_S) == ["part-d"]
+    assert snapshots_to_forget(found, Retention("prod", "shop", LAST, ("d",)), NOW_S) == []
 
 
 def test_a_pass_that_no_seal_names_goes_unless_it_may_be_needed() -> None:

@@ -33,6 +33,38 @@ def test_the_minute_of_a_name_never_changes() -> None:
     assert [policy("offsite", name=name).schedule.split()[0] for name in ("shop", "blog", "wiki")] == ["47", "33", "36"]
 
 
+FREQUENT = replace(USUAL, every_s=900, keep=Keep(last=16, hourly=24, daily=7, weekly=4))
+
+
+@pytest.mark.parametrize(
+    ("backups", "expected"),
+    [
+        (("{to: offsite, every: 15m}",), replace(FREQUENT, implied_keep=True)),
+        (("offsite", "{every: 15m}"), FREQUENT),
+        (("{every: 12h}", "offsite"), replace(FREQUENT, every_s=43_200)),
+        (("{to: offsite, every: 15m, keep: {daily: 30}}",), replace(FREQUENT, keep=Keep(16, 24, 30))),
+        (("{to: offsite, keep: {last: 3, hourly: 0}}", "{every: 15m}"), replace(FREQUENT, keep=Keep(3))),
+        (
+            ("{to: offsite, every: 15m, schedule: '@daily', before_release: false}",),
+            replace(FREQUENT, schedule="@daily", before_release=False, implied_keep=True),
+        ),
+    ],
+)
+def test_every_implies_the_keys_that_are_not_written(backups: tuple[str, ...], expected: StackPolicy) -> None:
+    assert policy(*backups) == expected
+    spec = StackSpec("shop", replace(read(APP, name="shop").contents, backup=expected))
+    assert from_json(to_json(spec)) == spec
+
+
+@pytest.mark.parametrize("every", ["0s", "299s", "13h"])
+def test_every_has_limits(every: str) -> None:
+    assert "must be from 5m to 12h" in str(errors(APP, f"x-skep: {{backup: {{to: offsite, every: {every}}}}}"))
+
+
+def test_a_volume_has_no_every() -> None:
+    assert "top-level" in str(errors(APP, "volumes: {data: {x-skep: {backup: {to: offsite, every: 5m}}}}"))
+
+
 def test_the_long_form_gets_no_defaults() -> None:
     assert policy("{to: offsite}") == StackPolicy("offsite")
     assert policy("{to: offsite, before_release: without-stop}").before_release == "without-stop"

@@ -128,6 +128,7 @@ def _newest_id(client: Client, name: str, kind: str) -> str:
     ]
     if not found:
         raise CommandError(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
+    found = [transfer for transfer in found if not transfer.get("isFrequent")] or found  # they would hide a failure
     newest = next((transfer for transfer in found if transfer["state"] == "running"), found[0])
     if newest["state"] != "running":
         CommandError(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()

@@ -29,6 +29,21 @@ def without_own_start_periods(stack: FolderStack) -> FolderStack:
     return _with_contents(stack, replace(contents, services=services))
 
 
+def without_every(stack: FolderStack) -> FolderStack:
+    """The stack for a server before 0.7, which takes no frequent backups."""
+    contents = stack.spec.contents
+    backup = replace(contents.backup, every_s=0.0, implied_keep=False) if contents.backup else None
+    return _with_contents(stack, replace(contents, backup=backup))
+
+
+REWRITES = {
+    ".Options.Compose": without_compose_key,
+    ".Options.OwnStartPeriod": without_own_start_periods,
+    "Backup.Every": without_every,
+}
+"""By the end of a refused field's path, the rewrite that takes it out."""
+
+
 def without_new_defaults(stack: FolderStack) -> FolderStack:
     """The stack for a server before 0.6, which lacks the new defaults, `frozen` and `auto`."""
     contents = stack.spec.contents

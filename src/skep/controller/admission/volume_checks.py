@@ -33,6 +33,7 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.sets.policy_checks import (
     displaced_notes,
     joining_notes,
+    keep_faults,
     leaving_notes,
     policy_effects,
     set_faults,
@@ -184,7 +185,8 @@ class VolumeChecks:
         facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites, cluster.no_backups or shared)
         repositories = [*self.repositories, *new_repositories]
         faults = (fault for spec in request.workloads for fault in policy_faults(spec, facts, repositories))
-        return [*dict.fromkeys(faults), *set_faults(request.key.name, request.contents, facts, repositories)]
+        of_set = set_faults(request.key.name, request.contents, facts, repositories)
+        return [*dict.fromkeys(faults), *of_set, *keep_faults(request.earlier.backup, request.contents.backup)]
 
     async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
         """The reasons to refuse a new count of a stack's service."""

@@ -30,6 +30,7 @@ from skep.planner.backups.problems import (
 )
 from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.due_times import schedule_name, schedules_of
+from skep.planner.sets.frequent_problems import FREQUENT_OVERDUE, frequent_problems
 from skep.planner.sets.problems import OVERDUE, stack_problems
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, STACK_SCHEDULES_PATH, decode
@@ -113,7 +114,7 @@ class BackupProblems:
         return bool(starts or stacks or problems)
 
     def _is_excused(self, problem: ProblemView) -> bool:
-        return problem.reason in OVERDUE.values() and self._excuses(problem.since_s)
+        return problem.reason in (*OVERDUE.values(), FREQUENT_OVERDUE) and self._excuses(problem.since_s)
 
     async def _of_stack(self, name: str, covered: CoveredStack | None) -> list[ProblemView]:
         declared = schedules_of(covered, self._stacks.of(name)) if covered else {}
@@ -123,6 +124,7 @@ class BackupProblems:
         }
         record = self._stacks.of(name)
         problems = stack_problems(record, covered, starts, self._clock.wall_s())
+        problems += frequent_problems(record, covered, self._clock.wall_s()) if covered else ()
         if covered and covered.members and covered.policy.schedule and (good := record.last_good):
             of_volumes = self._records.of_stack(good.cluster, name)
             of_set = (stored.transfer for stored in of_volumes if stored.set_id == good.set_id)

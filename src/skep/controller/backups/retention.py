@@ -24,7 +24,8 @@ from skep.planner.backups.retention import backups_among, forgotten_events, list
 from skep.planner.backups.safeguards import abandoned_drafts
 from skep.planner.backups.saved_builds import surplus_builds
 from skep.planner.backups.upkeep import Covered
-from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
+from skep.planner.sets.frequent import last_ordinary_good
+from skep.planner.sets.retention import Retention, frequent_among, needed_sets, snapshots_to_forget
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
@@ -45,7 +46,7 @@ class Retentions:
     clock: Clock
     rng: Random
 
-    async def run(self, covered: Covered, order: Order, limit_s: float) -> Outcome:
+    async def run(self, covered: Covered, order: Order, limit_s: float, *, only_frequent: bool) -> Outcome:
         """Forget the surplus snapshots. `order` lists the backups, and `limit_s` applies to each job."""
         while True:
             before = self.stacks.of(covered.name) if isinstance(covered, CoveredStack) else None
@@ -54,7 +55,7 @@ class Retentions:
                 return listing
             if isinstance(covered, CoveredStack):
                 assert before is not None
-                ids = await self._surplus_of_stack(covered, listing, before)
+                ids = await self._surplus_of_stack(covered, listing, before, only_frequent=only_frequent)
             else:
                 ids = await self._surplus_of_volume(covered, listing)
             if not ids:
@@ -120,7 +121,7 @@ class Retentions:
         return surplus_backups(listing, covered.cluster, covered.volume, keep, spared, self.clock.wall_s())
 
     async def _surplus_of_stack(
-        self, covered: CoveredStack, listing: Listing, before: StackTransferRecord
+        self, covered: CoveredStack, listing: Listing, before: StackTransferRecord, *, only_frequent: bool
     ) -> list[str]:
         """The IDs of the snapshots to forget, or none if the policy has changed. `before` precedes the listing."""
         document = await self.catalog.get(Key(Kind.STACK, covered.name))
@@ -129,16 +130,20 @@ class Retentions:
         named = await kept_builds(self.catalog, document) | self.stacks.job_images(covered.name)
         record = self.stacks.of(covered.name)
         keep = covered.policy.keep
-        if before.last_good and before.last_good.release and _previous_keep(document) != keep:
+        good = None if only_frequent else last_ordinary_good(before)
+        if good and good.release and _previous_keep(document) != keep:
             keep = None  # a `keep` that came with a release waits for the next backup
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | self._in_use()
         # A restore of another stack may read one of these sets, and is not in this stack's record.
         spared |= {stored.transfer.set_id for stored in self.stacks.unfinished() if stored.transfer.source_stack}
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)
+        surplus = snapshots_to_forget(listing, rules, self.clock.wall_s())
+        if only_frequent:
+            return frequent_among(listing, surplus)
         volumes = [member.volume for member in covered.members]
         drafts = abandoned_drafts(listing, covered.cluster, volumes, self.transfers.unfinished())
         builds = surplus_builds(listing, covered.cluster, covered.name, named) if keep else []
-        return snapshots_to_forget(listing, rules, self.clock.wall_s()) + drafts + builds
+        return surplus + drafts + builds
 
 
 def _previous_keep(document: SpecDocument) -> Keep | None:

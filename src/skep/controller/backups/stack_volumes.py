@@ -101,7 +101,7 @@ class StackVolumes:
 
     async def _estimate(self, stored: StoredTransfer, services: int) -> list[str]:
         """The notes on how long a backup stops so many services. Without an earlier one to go by, this measures."""
-        if not services:
+        if not services or stored.is_frequent:
             return []
         cluster = stored.transfer.cluster
         last_s = stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))
@@ -134,7 +134,7 @@ class StackVolumes:
             yield
 
     def _require_idle(self, cluster: str, volumes: Iterable[str], stack: str) -> None:
-        if rival := self.records.holder(cluster, volumes, stack):
+        if rival := self.records.rival(cluster, volumes, stack):
             raise RefusedError(plans.busy_refusal(rival))
 
     # --- The transfer
@@ -146,7 +146,8 @@ class StackVolumes:
             if known := self.find(request.cluster, request.stack, request.id):
                 return known
             stored = stack_volumes.new_transfer(request, self._records_of(request), self._clock.wall_s())
-            self._require_idle(request.cluster, stored.transfer.volumes, request.stack)
+            if holder := self.records.holder(request.cluster, stored.transfer.volumes, request.stack):
+                raise RefusedError(plans.busy_refusal(holder))
 
             def added(document: StoredTransfers) -> StoredTransfers:
                 return document if document.named(stored.transfer.id) else with_transfer(document, stored)

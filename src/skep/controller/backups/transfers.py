@@ -15,7 +15,6 @@ from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, Listing, SnapshotKind, Space
 from skep.model.spec import Mount
 from skep.model.transfers import (
-    Reservation,
     SnapshotView,
     StoredTransfer,
     StoredTransfers,
@@ -95,7 +94,7 @@ class Transfers:
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
         items, notes = await self._cluster_volumes.freezes.plan(cluster, plans.with_while(request, route, policy))
         stored = plans.new_transfer(bare, request, replace(route, items=items), policy, records)
-        if active := self._rival(stored.transfer):
+        if active := self.records.rival(cluster, _volumes_of(stored.transfer)):
             raise RefusedError(plans.busy_refusal(active))
         observed = await self._cluster_volumes.observe(stored)
         refusals = [*route.refusals, *plans.refusals(stored, observed, records, self._jobs.repositories[repository])]
@@ -116,10 +115,6 @@ class Transfers:
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])
-
-    def _rival(self, new: Transfer) -> Reservation | None:
-        """The transfer or reservation that has any of the new one's volumes already."""
-        return self.records.holder(new.cluster, (new.volume, *new.volumes))
 
     async def _probe_restore(
         self, stored: StoredTransfer, request: TransferRequest, observed: TransferObservation
@@ -202,6 +197,7 @@ class Transfers:
             if plan.losses and not request.force:
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --yes")
             async with self._cluster_volumes.pins.lock(cluster):
+                await self.records.free_volumes(cluster, _volumes_of(stored.transfer), f"a {request.kind}")
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError) as error:
             if not request.due_s:
@@ -259,7 +255,7 @@ class Transfers:
             if known := _repeated(request, document):
                 results.append((known, False))
                 return document
-            if new.is_active and (active := self._rival(new)):
+            if new.is_active and (active := self.records.holder(new.cluster, _volumes_of(new))):
                 raise RefusedError(plans.busy_refusal(active))
             id = plans.new_id(request, [earlier.transfer.id for earlier in document.transfers], new.created_s)
             results.append((replace(new, id=id), True))
@@ -356,6 +352,10 @@ class Transfers:
         if policy:
             used.add(policy.to)
         return sorted(used.intersection(self._jobs.repositories) or self._jobs.repositories)
+
+
+def _volumes_of(transfer: Transfer) -> tuple[str, ...]:
+    return (transfer.volume, *transfer.volumes)
 
 
 def _readable(listings: _Listings) -> dict[str, Listing]:

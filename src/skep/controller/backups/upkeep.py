@@ -20,12 +20,13 @@ from skep.model.restic import JobFailure, Order, Outcome, Repository
 from skep.model.saved_builds import BuildBackupRecord
 from skep.model.sets import StackTransfer, StackTransferRecord
 from skep.model.transfers import Transfer, TransferRecord
-from skep.model.upkeep import UpkeepRecord
+from skep.model.upkeep import Chore, UpkeepRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import REPOSITORY, upkeep_event
 from skep.planner.backups.saved_builds import as_backup
 from skep.planner.backups.upkeep import Covered, RepositoryUse, UpkeepTask
+from skep.planner.sets import frequent
 from skep.ports import Clock
 from skep.system.logs import log
 
@@ -62,6 +63,9 @@ class Upkeep:
         """By repository, the change that stores the outcome of its last job, until that has succeeded."""
         self._yielding_s: dict[str, float] = {}
         """By repository, the monotonic time since which its due upkeep has waited for transfers."""
+        self._failed_s: dict[str, float] = {}
+        """By repository, the monotonic time at which a task last failed."""
+        self._working: set[str] = set()
 
     def start(self) -> None:
         """Start a task for each repository, so that a failure delays only its own."""
@@ -73,7 +77,33 @@ class Upkeep:
             self._build_records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
             self._jobs.pause.listeners.append(alarm.ring)
-            self._supervisor.repeat("retention and checks", partial(self._advance, name), alarm, name)
+            self._supervisor.repeat("retention and checks", partial(self._step, name), alarm, name)
+
+    def has_turn(self, name: str) -> bool:
+        """Whether the repository's frequent backups must not start, because its upkeep runs or is about to.
+
+        They go on while it waits for a long transfer. They also go on after a failure: a killed job's lock blocks
+        each retry for half an hour, and blocks no backup.
+        """
+        if self._clock.monotonic_s() - self._failed_s.get(name, -math.inf) < frequent.BRIEF_S:
+            return False
+        if name in self._working:
+            return True
+        if name not in self._yielding_s:
+            return False
+        has_rival = any(use.repository == name and not use.is_frequent for use in self._records.in_use())
+        active = (record.active for record in self._stacks.all() if record.active and record.active.repository == name)
+        return not has_rival and frequent.will_end_soon(active, self._clock.wall_s())
+
+    async def _step(self, name: str) -> float:
+        """Advance the upkeep. An error of any kind ends its turn."""
+        try:
+            return await self._advance(name)
+        except Exception:
+            self._failed_s[name] = self._clock.monotonic_s()
+            raise
+        finally:
+            self._working.discard(name)
 
     async def _advance(self, name: str) -> float:
         """Do the task that is due, if any. Returns the time to look again."""
@@ -100,12 +130,15 @@ class Upkeep:
             return task.due_s if task else math.inf
         if self._is_busy(name) and (left_s := self._yield_left_s(name)) > 0:
             return now_s + left_s
+        self._working.add(name)
         await self._do(repository, record, task)
         return now_s
 
     def _uses(self, covered: Sequence[Covered]) -> list[RepositoryUse]:
         """The volumes and stacks whose last good backup went to the repository of their policy."""
-        backups = ((user, self._last_good(user)) for user in covered)
+        backups = [(user, self._last_good(user)) for user in covered]
+        stacks = (user for user in covered if isinstance(user, CoveredStack))
+        backups += ((stack, frequent.last_fruitful(self._stacks.of(stack.name))) for stack in stacks)
         return [RepositoryUse(user, good) for user, good in backups if good and good.repository == user.policy.to]
 
     def _last_good(self, covered: Covered) -> Transfer | StackTransfer | None:
@@ -114,7 +147,7 @@ class Upkeep:
         builds = self._build_records.known.get(covered.name)
         if builds and not covered.members:
             return as_backup(covered.name, builds)
-        return self._stacks.of(covered.name).last_good
+        return frequent.last_ordinary_good(self._stacks.of(covered.name))
 
     def _is_busy(self, name: str) -> bool:
         records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._stacks.all()]
@@ -130,6 +163,7 @@ class Upkeep:
         outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
         outcome = next((result for result in outcomes if isinstance(result, JobFailure)), outcomes[0])
         if isinstance(outcome, JobFailure):
+            self._failed_s[record.name] = self._clock.monotonic_s()
             log.warning("upkeep has failed", repository=record.name, chore=task.chore, error=outcome.message)
         self._unsaved[record.name] = partial(
             upkeep.with_outcome, task=task, outcome=outcome, now_s=self._clock.wall_s()
@@ -149,7 +183,7 @@ class Upkeep:
         covered = task.uses[0].covered
         limit_s = upkeep.LIMITS_S[task.chore]
         if task.subject:
-            outcome = await self._retentions.run(covered, orders[0], limit_s)
+            outcome = await self._retentions.run(covered, orders[0], limit_s, only_frequent=task.chore is Chore.THIN)
         else:
             outcome = await self._jobs.run(orders[0], limit_s)
         substitutes = orders[1:]

@@ -88,6 +88,7 @@ class BackupFeature(Feature):
         self.gaps = self._gap_finder(core)
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         self._upkeep = self._build_upkeep(core)
+        self.has_upkeep_turn = self._upkeep.has_turn
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     def _build_upkeep(self, core: Core) -> Upkeep:

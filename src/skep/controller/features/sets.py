@@ -1,6 +1,7 @@
 """Builds the parts that back up, restore and drill whole stacks."""
 
 from skep.controller.automation.first_drills import FirstDrills
+from skep.controller.automation.frequent_backups import FrequentBackups
 from skep.controller.automation.set_schedules import SetSchedules
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.builds import BuildFeature
@@ -48,6 +49,9 @@ class SetFeature(Feature):
         engine_of = core.node_engines.of_node
         self.downloads = Downloads(plans, core.jobs, self._sweeps, engine_of, core.event_log, clock, core.world.rng)
         self._first_drills = FirstDrills(plans, self.transfers, core.maintenance_holds, supervisor)
+        self._frequent = FrequentBackups(
+            plans, self.transfers, core.maintenance_holds, backups.has_upkeep_turn, supervisor, clock
+        )
         self._scheduler = core.scheduler(SetSchedules(backups.policies, self.transfers, core.maintenance_holds, clock))
 
     async def begin(self, *, is_restored: bool) -> None:
@@ -58,3 +62,4 @@ class SetFeature(Feature):
         supervisor.start("scratch volumes", self._sweeps.run)
         supervisor.start("first drills", self._first_drills.run)
         self._scheduler.start()
+        self._frequent.start()

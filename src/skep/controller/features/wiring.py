@@ -140,6 +140,8 @@ def _connect_data(features: Features) -> None:
     core.pins.search = features.backups.searches.start
     # A volume's transfer must not take a volume or node that a stack's transfer needs.
     core.pins.transfers.reservations = core.stack_records.reservations
+    # A frequent backup leaves its volumes and nodes to any other work.
+    core.pins.transfers.end_frequent = features.sets.transfers.end_frequent
     # A build's copy must not fill the disk of a node's volumes.
     core.builds.room = features.doctor.room
     # Retention that a restored store has put on hold goes on once a user applies the policy again.

@@ -191,6 +191,7 @@ class RepositoryDeliveries:
             if self.clock.monotonic_s() >= until_s:
                 subject = " ".join(noun_and_name(busy))
                 raise RefusedError(f"{subject} is being copied. Run `skep install` again afterwards")
+            await self.transfers.make_way([busy], "an install")
             await self.clock.sleep(1.0)
 
     # --- The Swarm's secrets

@@ -246,6 +246,7 @@ class DataDrains:
         request = TransferRequest(
             TransferKind.MOVE, volume, by.who, why, drain.cluster, move.repository, move.target_id, id=_id_of(drain)
         )
+        await self._transfers.records.free_volumes(drain.cluster, move.volumes, "a drain")
         try:
             if not self._in_the_way(drain, move):
                 await self._transfers.start(request)

@@ -205,6 +205,8 @@ class DrainQueue:
             is_new = drain_of(node) != drain
             if is_new and not drain.force:
                 refuse_harm(node, _unaccepted(effects, drain))
+            transfers = self._pins.transfers
+            await transfers.make_way((use for use in transfers.in_use() if node.id in use.node_ids), "a drain")
             await self._store_draining(cluster)
             await self._store.put(DRAINED_PATH + cluster, b"{}", term=self._observations.records().term)
             self._start_worker(cluster)

@@ -170,7 +170,7 @@ class Volumes:
                 size_bytes=record.size_bytes,
                 backup_s=record.last_good.snapshot_s if record.last_good else 0.0,
                 repository=policy.to if policy else "",
-                transfer=record.active,
+                transfer=record.active if self._transfers.rival(cluster, [view.name]) else None,
                 old_copies=tuple(copy for id, copy in copies.items() if id not in (view.node_id, target)),
                 damage=record.damage,
                 policy=policy_text(policy, self._clock.wall_s()),
@@ -303,12 +303,17 @@ class Volumes:
             sum((listed.volumes for listed in lists), ()), sum((listed.errors for listed in lists), ())
         )
 
-    def _require_idle(self, cluster: str, volumes: Iterable[str]) -> None:
-        """Raise RefusedError if a transfer uses one of the volumes.
+    async def _require_idle(self, request: VolumeRequest, cluster: str, volumes: Collection[str]) -> None:
+        """Raise RefusedError if a transfer uses one of the volumes. A frequent backup gives way.
 
         Call this under the lock of the pins, without which no transfer starts.
         """
-        if active := self._transfers.holder(cluster, volumes):
+        if request.dry_run:
+            active = self._transfers.rival(cluster, volumes)
+        else:
+            await self._transfers.free_volumes(cluster, volumes, "a change of its volume")
+            active = self._transfers.holder(cluster, volumes)
+        if active:
             raise RefusedError(busy_refusal(active))
 
     def _require_no_writer(self, cluster: str, volumes: Iterable[str], node_id: str) -> None:
@@ -336,7 +341,7 @@ class Volumes:
             survey = await self._survey(cluster, manager)
             self._require_pinnable(cluster, survey, request.volume)
             volumes = changes.volumes_sharing_node(survey, request.volume)
-            self._require_idle(cluster, volumes)
+            await self._require_idle(request, cluster, volumes)
             seen = {volume: await self._look(cluster, survey, volume, node_id) for volume in volumes}
             site = survey.site(request.volume)
             target = survey.data.node(node_id) if node else changes.present_node(survey, site, seen[site.volume])
@@ -381,7 +386,7 @@ class Volumes:
         loss = f"its services will run on a copy of volume {volume} that a restore has left incomplete"
         plan = VolumeChangeView(volume, cluster, steps=(f"use volume {volume} as it is",), losses=(loss,))
         async with self._pins.lock(cluster):
-            self._require_idle(cluster, [volume])
+            await self._require_idle(request, cluster, [volume])
             pin = (await self._pins.stored(cluster)).get(volume)
             self._require_no_writer(cluster, [volume], pin.node_id if pin else "")
             if not (request.force or request.dry_run):
@@ -480,7 +485,7 @@ class Volumes:
         async with self._pins.lock(cluster):
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
-            self._require_idle(cluster, [volume])
+            await self._require_idle(request, cluster, [volume])
             if node:
                 return await self._remove_copy(request, cluster, survey, node)
             site = survey.site(volume)

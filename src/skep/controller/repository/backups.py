@@ -1,7 +1,7 @@
 """Stores the transfers of each volume in one document. The leader has them all in memory, so reads never wait."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from skep.controller.repository.documents import Documents
@@ -47,6 +47,8 @@ class TransferRecords:
         self._documents.listeners.append(self._note)
         self.reservations: Callable[[], Iterable[Reservation]] = tuple
         """Returns the volumes and nodes that the active backups, restores and drills of stacks need."""
+        self.end_frequent: Callable[[str, str], Awaitable[None]] | None = None
+        """Ends a stack's frequent backup for the work of this name, and waits a while for its clean-up."""
         self.is_leading = False
         """Whether a leader has loaded all documents, and may act on them."""
 
@@ -189,18 +191,38 @@ class TransferRecords:
             if (transfer := stored.transfer).is_active:
                 nodes = tuple(id for item in stored.items for id in (item.home_id, stored.target_of(item)[0]) if id)
                 needs = Reservation(transfer.cluster, transfer.stack, transfer.kind, transfer.volumes, nodes)
-                yield replace(needs, repository=transfer.repository, volume=transfer.volume)
+                yield replace(
+                    needs, repository=transfer.repository, volume=transfer.volume, is_frequent=stored.is_frequent
+                )
         yield from (reservation for reservation in self.reservations() if reservation.stack != but_stack)
 
     def holder(self, cluster: str, volumes: Iterable[str], but_stack: str = "") -> Reservation | None:
         """The transfer or reservation that has any of these volumes."""
+        return next(self._holders(cluster, volumes, but_stack), None)
+
+    def rival(self, cluster: str, volumes: Iterable[str], but_stack: str = "") -> Reservation | None:
+        """Like `holder`, but without the frequent backups, which give way. Plans go by this."""
+        return next((use for use in self._holders(cluster, volumes, but_stack) if not use.is_frequent), None)
+
+    def _holders(self, cluster: str, volumes: Iterable[str], but_stack: str = "") -> Iterator[Reservation]:
         names = set(volumes)
         uses = (use for use in self.in_use(but_stack) if use.cluster == cluster)
-        return next((use for use in uses if names.intersection((use.volume, *use.volumes))), None)
+        return (use for use in uses if names.intersection((use.volume, *use.volumes)))
+
+    async def free_volumes(self, cluster: str, volumes: Iterable[str], to: str) -> None:
+        """End the frequent backups that have any of these volumes. `to` names the work that comes first."""
+        await self.make_way(self._holders(cluster, volumes), to)
+
+    async def make_way(self, uses: Iterable[Reservation], to: str) -> None:
+        """End the frequent backups among these uses."""
+        for stack in sorted({use.stack for use in uses if use.is_frequent}):
+            assert self.end_frequent is not None
+            await self.end_frequent(stack, to)
 
     def busy_nodes(self, cluster: str) -> dict[str, Reservation]:
-        """A transfer or reservation for each node that one needs, by the node's ID."""
-        return {id: use for use in self.in_use() if use.cluster == cluster for id in use.node_ids}
+        """A transfer or reservation for each node that one needs, by the node's ID. Frequent backups give way."""
+        uses = (use for use in self.in_use() if use.cluster == cluster and not use.is_frequent)
+        return {id: use for use in uses for id in use.node_ids}
 
     def target_id(self, cluster: str, volume: str) -> str:
         """The node to which an active transfer copies the volume, or ""."""

@@ -79,6 +79,7 @@ class StackTransferRecords:
             last_good=None if is_repository_lost else document.last_good,
             last_proof=document.last_proof,
             lost_backup=document.last_good if is_repository_lost else None,
+            frequent_since_s=document.frequent_since_s,
             newer_dumps=document.newer_dumps,
         )
 

@@ -28,7 +28,7 @@ from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, Store
 from skep.model.spec import Key, Kind
 from skep.model.transfers import TransferState
 from skep.planner.backups.steps import STALL_S, Wait
-from skep.planner.sets import graphs, steps
+from skep.planner.sets import frequent, graphs, steps
 from skep.planner.sets.dumps_only import NothingToSaveError
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name
 from skep.planner.sets.observation import StackObservation
@@ -245,7 +245,8 @@ class StackTransferDriver:
     async def _report(self, before: StackTransfer, after: StoredStackTransfer | None) -> None:
         """Announce a transfer's end as an event, or log that it has reached another step."""
         if after and not after.transfer.is_active:
-            await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
+            if frequent.is_worth_an_event(after.transfer, self._records.of(before.stack)):
+                await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
             self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
@@ -349,10 +350,15 @@ class StackTransferDriver:
     async def _clean_after_end(self, stored: StoredStackTransfer, work: _Work) -> None:
         """Continue the clean-up of a transfer that has already ended. Once all is clean, drop the stored steps."""
         has_cluster = stored.transfer.cluster in await self._cluster_volumes.clusters.names()
+        transfer = stored.transfer
+        if transfer.is_frequent:  # it may have given way in the middle of its files
+            await self._volume_transfers.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.message)
         with suppress(UnavailableError, NotReadyError):  # the next cycle tries again
             leftovers = (await self._clean(stored, work)).leftovers if has_cluster else ""
             if leftovers is not None:
                 await self._records.change_transfer(stored.transfer, partial(steps.cleaned, leftovers=leftovers))
+                if steps.may_still_dump(stored):
+                    self._cluster_volumes.clusters.announce(transfer.cluster)  # wake the deploy that waits for this
 
 
 def _task_key(stored: StoredStackTransfer) -> str:

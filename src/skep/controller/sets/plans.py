@@ -269,7 +269,7 @@ class StackTransferPlanner:
             try:
                 plan = await self.volumes.plan(volumes)
             except RefusedError as error:
-                if not (request.must_be_quick and dumps):
+                if not (dumps and (request.must_be_quick or request.is_frequent)):
                     raise
                 why = "; ".join(str(error).splitlines())
             else:
@@ -284,6 +284,9 @@ class StackTransferPlanner:
         """Why the request does not allow the planned backup of the files, or ""."""
         if request.never_stops and plan.view.stops:
             return dumps_only.why_stopping(plan.view.stops)
+        stopped = [item.volume for item in plan.items if item.is_stopped and not item.is_dump]
+        if request.is_frequent and stopped:  # it would hold back a service or job that starts meanwhile
+            return dumps_only.why_stopping([f"any writer of {volume}" for volume in stopped])
         if not request.must_be_quick:
             return ""
         cluster = plan.view.cluster

@@ -5,9 +5,11 @@ or a schedule. A schedule's request has a *due time*, which is stored with its o
 """
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 
+from skep.controller.backups.job_work import POLL_MIN_S
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.stack_history import current_deploy, is_deploy_open
@@ -34,7 +36,7 @@ from skep.planner.backups import freezes
 from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.reports import subject_of
-from skep.planner.sets import dumps_only, plans, records, selection, steps
+from skep.planner.sets import dumps_only, frequent, plans, records, selection, steps
 from skep.planner.sets.choice import dumps_of, sets_of
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import event_of
@@ -42,6 +44,9 @@ from skep.planner.sets.steps import BACKUP, DRILL
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
+
+WAY_S = 20.0
+"""The longest wait for a frequent backup that is to give way: for a delicate step, and for its clean-up."""
 
 
 class StackTransfers:
@@ -102,11 +107,12 @@ class StackTransfers:
         if active and (request.gives_way or not active.gives_way):
             raise RefusedError(busy_refusal(active))
 
-    async def _make_way(self, stack: str, to: str) -> None:
+    async def make_way(self, stack: str, to: str) -> None:
         """End the stack's active transfer, if it gives way. `to` names the work that comes first."""
         active = self.records.of(stack).active
         if active is None or not active.gives_way:
             return
+        await self._wait_while(lambda: self._is_delicate(active))
         ended: list[StackTransfer] = []  # stays empty if it has just ended by itself
 
         def given_way(stored: StoredStackTransfer) -> StoredStackTransfer:
@@ -117,14 +123,33 @@ class StackTransfers:
 
         await self.records.change_transfer(active, given_way)
         if ended:
-            await self._event_log.announce(str(Key(Kind.STACK, stack)), *event_of(ended[-1]))
+            await self._announce(ended[-1])
+
+    async def end_frequent(self, stack: str, to: str) -> None:
+        """End the stack's frequent backup, and wait up to WAY_S until it has left its volumes."""
+        await self.make_way(stack, to)
+        uses = self._volume_transfers.records.in_use
+        await self._wait_while(lambda: any(use.is_frequent and use.stack == stack for use in uses()))
+
+    def _is_delicate(self, transfer: StackTransfer) -> bool:
+        stored = self.records.document(transfer.stack).named(transfer.id)
+        return stored is not None and steps.is_delicate(stored, self._volume_transfer_of(stored))
+
+    async def _wait_while(self, is_busy: Callable[[], bool]) -> None:
+        until_s = self._clock.monotonic_s() + WAY_S
+        while is_busy() and self._clock.monotonic_s() < until_s:
+            await self._clock.sleep(POLL_MIN_S)
+
+    async def _announce(self, transfer: StackTransfer) -> None:
+        if frequent.is_worth_an_event(transfer, self.records.of(transfer.stack)):
+            await self._event_log.announce(str(Key(Kind.STACK, transfer.stack)), *event_of(transfer))
 
     async def limit_wait(self, request: StackTransferRequest, *, follows_failure: bool) -> None:
         """Keep a release's backup from waiting long for the files of a running backup. Call this while it waits.
 
         The running backup ends with its dumps. If it has none, the release would gain nothing, and skips its own.
         """
-        active = self.records.of(request.stack).active
+        active = self.records.of(request.stack).active_ordinary
         running = self.records.document(request.stack).named(active.id) if active else None
         if running is None:
             return
@@ -177,7 +202,7 @@ class StackTransfers:
         # Under this lock, no other transfer can take the volumes between the check and the write.
         async with self._volume_transfers.reserving(records.reservation_of(stored.transfer)):
             if not request.gives_way:
-                await self._make_way(request.stack, f"a {request.kind}")
+                await self.make_way(request.stack, f"a {request.kind}")
             return await self._add(request, stored)
 
     async def _refuse_due_time(
@@ -188,7 +213,7 @@ class StackTransfers:
         If a transfer of another kind is active, nothing is recorded: the time stays due, and that transfer is returned.
         A backup that is refused only for its files saves its dumps before it fails.
         """
-        active = self.records.of(request.stack).active
+        active = self.records.of(request.stack).active_ordinary
         if active and active.kind is not request.kind:
             return active
         if why := self._why_skipped(request, observed, error):
@@ -206,7 +231,7 @@ class StackTransfers:
         """
         stack = observed.stack
         volume_records = self._volume_transfers.records
-        if active := self.records.of(stack.name).active:
+        if active := self.records.of(stack.name).active_ordinary:
             return f"{subject_of(active)} was running"
         if request.kind is DRILL:
             last_good = self.records.document(stack.name).last_good
@@ -214,7 +239,7 @@ class StackTransfers:
             expects_set = last_good is not None and last_good.repository == stack.policy.to
             return "the stack had no backup yet" if isinstance(error, NotFoundError) and not expects_set else ""
         volumes = [member.volume for member in stack.members]
-        if holder := volume_records.holder(stack.cluster, volumes, stack.name):
+        if holder := volume_records.rival(stack.cluster, volumes, stack.name):
             return f"a {holder.kind} of its volumes was running"
         # A volume without a pin has no node yet. Before its first use, skep searches the repository for its backups.
         # If there are any, its services wait for a restore instead of starting on an empty volume.
@@ -273,7 +298,7 @@ class StackTransfers:
         if earlier:
             return earlier[0]
         newest = document.transfers[0].transfer
-        await self._event_log.announce(str(Key(Kind.STACK, request.stack)), *event_of(newest))
+        await self._announce(newest)
         return newest
 
     async def cancel(self, stack: str, who: str, why: str = "", id: str = "") -> StackTransfer:
@@ -282,7 +307,8 @@ class StackTransfers:
         Raises RefusedError if it has ended, or has gone too far to be cancelled.
         """
         self._observations.require_started()
-        transfer = await self.get(stack, id)
+        active = self.records.of(stack).active
+        transfer = active if active and not id else await self.get(stack, id)
 
         def cancelled(stored: StoredStackTransfer) -> StoredStackTransfer:
             if not stored.transfer.is_active:
@@ -304,7 +330,7 @@ class StackTransfers:
         """Hold a deploy of the stack while it would disturb a dump or a restore. The stack's reconciler asks here."""
         stack = document.key.name
         if is_deploy_open(document):
-            await self._make_way(stack, "a deploy")
+            await self.make_way(stack, "a deploy")
         is_rollback = bool(current_deploy(document).restores)
         active = (stored for stored in self.records.document(stack).transfers if stored.transfer.is_active)
         for stored in active:
@@ -312,6 +338,8 @@ class StackTransfers:
                 return Gated(
                     hold=f"waiting for {subject_of(stored.transfer)}. To end it, run `skep stack cancel {stack}`"
                 )
+        if not is_rollback and any(map(steps.may_still_dump, self.records.document(stack).transfers)):
+            return Gated(hold="waiting for the end of a cancelled dump")
         return OPEN
 
     # --- Reading
@@ -325,11 +353,11 @@ class StackTransfers:
     async def get(self, stack: str, id: str = "", wait_s: float = 0.0) -> StackTransfer:
         """Find the transfer with this ID, or else the active or the newest one, and wait up to `wait_s` for its end.
 
-        Raises NotFoundError. This calls no engine.
+        No frequent backup hides the result of another transfer. Raises NotFoundError. This calls no engine.
         """
         record = await self._current_record(stack)
-        newest = next(iter(record.transfers), None)
-        found = record.named(id) if id else (record.active or newest)
+        newest = next(iter(record.ordinary or record.transfers), None)
+        found = record.named(id) if id else (record.active_ordinary or newest)
         if found is None:
             await self._planner.stack(stack)  # raises the better error if the stack itself is unknown
             what = f"transfer {id}" if id else "backup, restore or drill"

@@ -128,7 +128,7 @@ class ReleaseBackups:
         covered = (await self.policies.stacks()).get(stack)
         if not covered:
             return ""
-        holder = self.volumes.holder(covered.cluster, [member.volume for member in covered.members], stack)
+        holder = self.volumes.rival(covered.cluster, [member.volume for member in covered.members], stack)
         return f"{_BACKING_UP}: waiting for a running {holder.kind} of its volumes" if holder else ""
 
 

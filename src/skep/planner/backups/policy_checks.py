@@ -199,6 +199,8 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
 
     text = f"backups go to {policy.to} {when(policy.schedule)}; keeps {_rules(policy.keep) if policy.keep else 'all'}"
     if isinstance(policy, StackPolicy):
+        if policy.every_s:
+            text += f"; frequent backups run every {duration_text(policy.every_s)}"
         if policy.before_release:
             condition = _RELEASE_CONDITIONS.get(policy.before_release, "")
             text += f"; a backup precedes each release{condition}"

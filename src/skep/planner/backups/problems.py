@@ -149,7 +149,7 @@ def repository_problems(record: UpkeepRecord) -> list[ProblemView]:
     if checks := [setback for setback in setbacks if setback.chore is Chore.CHECK]:
         problems.append(_on_repository(record, "Check", "CheckFailed", "skep cannot check it", checks[0]))
     if others := [setback for setback in setbacks if setback.chore is not Chore.CHECK]:
-        volumes = listing(sorted(setback.subject.rpartition("/")[2] for setback in others if setback.subject))
+        volumes = listing(sorted({setback.subject.rpartition("/")[2] for setback in others if setback.subject}))
         cause = f"skep cannot remove the old backups of {volumes}" if volumes else "skep cannot delete its unused data"
         first = min(others, key=lambda setback: setback.since_s)
         problems.append(_on_repository(record, "Retention", "RetentionFailed", cause, first))

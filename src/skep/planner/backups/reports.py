@@ -98,7 +98,7 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
 def last_scheduled_notes(newest: BackupSet | Snapshot, backups: Iterable[BackupSet | Snapshot]) -> list[str]:
     """Name the last scheduled backup if the newest is another: users take one by hand just after an accident."""
     scheduled = [backup for backup in backups if backup.reason is SetReason.SCHEDULE]
-    if newest.reason is SetReason.SCHEDULE or not scheduled:
+    if newest.reason in (SetReason.SCHEDULE, SetReason.FREQUENT) or not scheduled:
         return []
     how = "by hand" if newest.reason is SetReason.MANUAL else "before a release"
     last = max(scheduled, key=lambda backup: backup.time_s)

@@ -24,22 +24,29 @@ NAMED_MAX = 10
 _PERIODS = {"hourly": "%Y %j %H", "daily": "%Y %j", "weekly": "%G %V", "monthly": "%Y %m", "yearly": "%Y"}
 _REASONS = {SetReason.SCHEDULE: "scheduled", SetReason.MANUAL: "by hand", SetReason.RELEASE: "before a release"}
 
+_RANKS = (
+    {*SetReason},
+    {SetReason.SCHEDULE, SetReason.FREQUENT},
+    {SetReason.SCHEDULE, SetReason.MANUAL, SetReason.RELEASE},
+    {SetReason.SCHEDULE, SetReason.MANUAL},
+    {SetReason.SCHEDULE},
+)
+"""The groups of backups to each of which `keep` applies."""
+
 _Backup = TypeVar("_Backup", bound=BackupSet | Snapshot)
 
 
 def covered_by(keep: Keep | None, newest_first: Sequence[_Backup], now_s: float) -> Iterator[_Backup]:
     """The backups that stay, perhaps with repeats. Without `keep`, these are all.
 
-    The rules apply to all backups, to those that precede no release, and to the scheduled ones. Each time they apply
-    once more without those from the future. So an unusual backup stays as long as any other, but takes no other's
-    place.
+    The rules apply to each group of `_RANKS`, and once more without its backups from the future. So an unusual or
+    frequent backup stays as long as any other, but takes no other's place.
     """
     if keep is None or keep == Keep():
         yield from newest_first
         return
-    regular = [backup for backup in newest_first if backup.reason is not SetReason.RELEASE]
-    scheduled = [backup for backup in newest_first if backup.reason is SetReason.SCHEDULE]
-    for candidates in (newest_first, regular, scheduled):
+    for reasons in _RANKS:
+        candidates = [backup for backup in newest_first if backup.reason in reasons]
         yield from _by_rules(candidates, keep)
         yield from _by_rules([backup for backup in candidates if not is_future(backup.time_s, now_s)], keep)
     for backup in newest_first:
@@ -90,6 +97,7 @@ def backups_among(listing: Listing, ids: Collection[str]) -> list[BackupSet | Sn
 
 def forgotten_events(subject: str, repository: str, backups: Sequence[BackupSet | Snapshot]) -> list[tuple[str, str]]:
     """The reasons and messages of the events that name forgotten backups. `subject` is such as `stack shop`."""
+    backups = [backup for backup in backups if backup.reason is not SetReason.FREQUENT]  # they would flood the log
     names = [f"{backup.id[:ID_SHOWN]} of {time_text(backup.time_s)} ({_REASONS[backup.reason]})" for backup in backups]
     events = []
     for start in range(0, len(names), NAMED_MAX):

@@ -5,6 +5,7 @@ verifies the repository. The first two cannot be undone, so they are careful:
 
 - Nothing is deleted from a damaged repository.
 - Retention runs only after a good backup, so a new `keep` leaves time to correct it.
+- Frequent backups would cut that time short. The retention after them, a *thinning*, forgets no other backup.
 - A store that was restored from a backup may have an old `keep`. That is *held* until a user deploys it again.
 """
 
@@ -27,6 +28,9 @@ from skep.planner.schedules import CORRECTION_S
 
 DAY_S = 86_400.0
 
+THIN_EVERY_S = 3600.0
+"""The least time between two thinnings of a stack's frequent backups. Each costs three jobs."""
+
 PRUNE_EVERY_S = DAY_S
 """The least time between two prunes. A prune rewrites data, and locks the repository meanwhile."""
 
@@ -34,7 +38,7 @@ PRUNE_EVERY_S = DAY_S
 RETRY_FIRST_S = 60.0
 RETRY_MAX_S = 3600.0
 
-LIMITS_S = {Chore.RETAIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
+LIMITS_S = {Chore.RETAIN: 3600.0, Chore.THIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
 """After this time a job is stopped, and has failed."""
 
 Covered = CoveredVolume | CoveredStack
@@ -65,10 +69,18 @@ def node_of(backup: Transfer | StackTransfer) -> str:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryUse:
-    """A volume or stack whose policy names the repository. `good` is its last good backup, which went there."""
+    """A volume or stack whose policy names the repository. `good` is its last good backup, which went there.
+
+    A stack's frequent backups are a second use.
+    """
 
     covered: Covered
     good: Transfer | StackTransfer
+
+    @property
+    def retention(self) -> Chore:
+        """The chore that forgets its old backups."""
+        return Chore.THIN if isinstance(self.good, StackTransfer) and self.good.is_frequent else Chore.RETAIN
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +99,7 @@ class UpkeepTask:
     @property
     def subject(self) -> str:
         """The `subject_of` the volume or stack of a retention, or "" for a chore of the whole repository."""
-        return subject_of(self.uses[0].covered) if self.chore is Chore.RETAIN else ""
+        return subject_of(self.uses[0].covered) if self.chore in (Chore.RETAIN, Chore.THIN) else ""
 
 
 def next_task(
@@ -112,7 +124,7 @@ def _tasks(
     owed = [use for use in uses if _owes_retention(record, use) and not is_held(record, use.covered)]
     must_check_first = record.needs_check and bool(repository.check)  # a restored store may have forgotten damage
     if not must_check_first:
-        yield from (UpkeepTask(Chore.RETAIN, (use,), now_s) for use in owed)
+        yield from (UpkeepTask(use.retention, (use,), now_s) for use in owed)
         if record.has_garbage:
             yield UpkeepTask(Chore.PRUNE, all_uses, _past(record.pruned_s, now_s) + PRUNE_EVERY_S)
     elif owed:
@@ -129,8 +141,12 @@ def _owes_retention(record: UpkeepRecord, use: RepositoryUse) -> bool:
     is_backup = good.kind is not StackTransferKind.RESTORE
     # A new `keep` waits for the next backup, so that there is time to correct it.
     is_after_change = good.ended_s >= use.covered.changed_s
-    has_new_backup = is_backup and is_after_change and record.retained.get(subject) != good.id
-    has_failed = record.setback(Chore.RETAIN, subject) is not None
+    if use.retention is Chore.THIN:
+        is_new = abs(good.ended_s - record.thinned_s.get(subject, 0.0)) >= THIN_EVERY_S
+    else:
+        is_new = record.retained.get(subject) != good.id
+    has_new_backup = is_backup and is_after_change and is_new
+    has_failed = record.setback(use.retention, subject) is not None
     return _has_retention(use.covered) and (has_new_backup or has_failed)
 
 
@@ -182,7 +198,7 @@ def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> li
 def _action(repository: Repository, task: UpkeepTask) -> ListSnapshots | ListSets | Prune | Check:
     """The action of a task's job. A retention begins with a listing, from which skep chooses what to forget."""
     covered = task.uses[0].covered
-    if task.chore is Chore.RETAIN:
+    if task.subject:
         return ListSets(covered.name) if isinstance(covered, CoveredStack) else ListSnapshots(covered.volume)
     if task.chore is Chore.CHECK:
         return Check(100 if task.reads_all else repository.check_percent)
@@ -208,6 +224,9 @@ def with_outcome(record: UpkeepRecord, task: UpkeepTask, outcome: Outcome, now_s
         return replace(record, setbacks=(*record.setbacks, setback), is_damaged=is_damaged)
     if task.chore is Chore.RETAIN:
         return replace(record, retained={**record.retained, task.subject: task.uses[0].good.id}, has_garbage=True)
+    if task.chore is Chore.THIN:
+        thinned_s = {**record.thinned_s, task.subject: task.uses[0].good.ended_s}
+        return replace(record, thinned_s=thinned_s, has_garbage=True)
     if task.chore is Chore.PRUNE:
         return replace(record, pruned_s=now_s, has_garbage=False)
     return replace(record, checked_s=now_s, is_damaged=record.is_damaged and not task.reads_all, needs_check=False)
@@ -218,12 +237,14 @@ def without_obsolete(repository: Repository, record: UpkeepRecord, covered: Sequ
     keeps = {subject_of(owner): owner.policy.keep for owner in covered if _has_retention(owner)}
 
     # A failed retention is forgotten when `keep` changes. Its retry would apply the new rule before the next backup.
-    wanted = {(Chore.PRUNE, "", None), *((Chore.RETAIN, subject, keep) for subject, keep in keeps.items())}
+    wanted = {(chore, subject, keep) for subject, keep in keeps.items() for chore in (Chore.RETAIN, Chore.THIN)}
+    wanted.add((Chore.PRUNE, "", None))
     if repository.check or record.is_damaged:
         wanted.add((Chore.CHECK, "", None))
     setbacks = (setback for setback in record.setbacks if (setback.chore, setback.subject, setback.keep) in wanted)
     retained = {subject: id for subject, id in record.retained.items() if subject in keeps}
-    return replace(record, retained=retained, setbacks=tuple(setbacks))
+    thinned_s = {subject: time_s for subject, time_s in record.thinned_s.items() if subject in keeps}
+    return replace(record, retained=retained, thinned_s=thinned_s, setbacks=tuple(setbacks))
 
 
 # --- After a restore of the store

@@ -27,12 +27,12 @@ def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[Sta
 
 def hold_of(record: StackTransferRecord, kind: StackTransferKind) -> str:
     """Why a due time must wait, or "". It waits for a transfer of another kind; one of its own makes it needless."""
-    active = record.active
+    active = record.active_ordinary
     return f"the {active.kind} of stack {record.stack} was running" if active and active.kind is not kind else ""
 
 
 def turn_s(record: StackTransferRecord, kind: StackTransferKind, now_s: float) -> float:
     """The wall time until which transfers of other kinds have kept this kind waiting, or 0."""
     unstarted = (TransferState.MISSED, TransferState.SKIPPED)
-    others = (other for other in record.transfers if other.kind is not kind and other.state not in unstarted)
+    others = (other for other in record.ordinary if other.kind is not kind and other.state not in unstarted)
     return max((now_s if other.is_active else min(now_s, other.ended_s) for other in others), default=0.0)

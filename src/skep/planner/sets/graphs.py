@@ -263,6 +263,8 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
     )
     if transfer.release:
         reason = SetReason.RELEASE
+    elif transfer.is_frequent:
+        reason = SetReason.FREQUENT
     elif transfer.due_s:
         reason = SetReason.SCHEDULE
     else:

@@ -57,7 +57,7 @@ SMALL_DUMPS_BYTES = 100 * 10**6
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
     """The transfer of a request, without its ID, parts and steps."""
-    name = "first drill" if request.gives_way else f"{request.kind} {request.id}"  # a user's may come at the same time
+    name = f"own {request.kind}" if request.gives_way else f"{request.kind} {request.id}"  # both may come at one time
     owner = new_set_id(cluster, request.stack, name, now_s)
     transfer = StackTransfer(
         "",
@@ -70,6 +70,7 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
         release=request.release,
         due_s=request.due_s,
         gives_way=request.gives_way,
+        is_frequent=request.is_frequent,
         created_s=now_s,
         source_stack=request.source_stack,
         selected=request.selected,
@@ -106,6 +107,7 @@ def volumes_request(
         source_stack=request.source_stack,
         ignore_space=request.ignore_space,
         may_stop=request.may_stop and not request.never_stops,
+        is_frequent=request.is_frequent,
         selected=request.selected,
     )
 
@@ -157,7 +159,8 @@ def _has_builds(transfer: StackTransfer, stack: CoveredStack, backup: BackupSet 
     """Whether a transfer also saves or reads builds. They go only to the policy's repository, and delay no release."""
     if backup:
         return transfer.kind is DRILL and any(map(is_build, backup.images.values()))
-    is_ordinary = transfer.repository == stack.policy.to and not (transfer.release or transfer.dumps_only)
+    is_brief = transfer.release or transfer.dumps_only or transfer.is_frequent
+    is_ordinary = transfer.repository == stack.policy.to and not is_brief
     return is_ordinary and any(is_build(spec.image) for spec in stack.services.values())
 
 

@@ -61,6 +61,16 @@ def set_faults(
         yield from (Fault(message, f"services.{service.name}.x-skep.database") for message in _database_faults(spec))
 
 
+def keep_faults(earlier: StackPolicy | None, policy: StackPolicy | None) -> Iterator[Fault]:
+    """The fault of an `every` whose implied `keep` would delete the backups of a policy that has kept them all."""
+    if earlier and earlier.keep is None and policy and policy.implied_keep:
+        yield Fault(
+            "would delete older backups, which the deployed policy keeps for ever. "
+            "Say which ones stay, such as with `keep: {daily: 7, weekly: 4, monthly: 12}`",
+            f"{_PATH}.every",
+        )
+
+
 def _database_faults(spec: WorkloadSpec) -> Iterator[str]:
     """The reasons why the recipe of a service's `database` could not log in."""
     options = origin_of(spec).options
@@ -174,6 +184,8 @@ def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None
         yield from as_notes(_backup_notes(stack, effects, now_s))
         if effects.stops:
             yield from as_notes(_stop_notes(stack, effects, sizes))
+        if effects.policy.every_s:
+            yield _frequent_note(stack, effects)
         yield Remark(_drill_note(stack, effects, now_s))
     elif effects.has_builds:
         yield Remark(f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume")
@@ -203,6 +215,20 @@ def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[
     yield f"each backup holds {volumes}. {kept_text(policy.keep)}"
     if is_release_skipped:
         yield f"no backup is taken before a new image, because that would stop {listing(list(effects.stops))}"
+
+
+def _frequent_note(stack: str, effects: PolicyEffects) -> Remark:
+    """Say what the frequent backups will save. If that is nothing, this is a warning."""
+    members = effects.data.members
+    backups = f"the frequent backups of stack {stack}, every {duration_text(effects.policy.every_s)},"
+    stopped = [member.volume for member in members if member.while_ == "stopped" and not member.dumped_by]
+    if not stopped:
+        return Remark(f"{backups} stop no service")
+    why = f"they stop no service, and the files of {listing(stopped)} need a stop"
+    if any(member.dumped_by for member in members):
+        return Remark(f"{backups} save only its dumps: {why}")
+    remedy = "`while: running`" if effects.lacks_freeze else "`while: frozen`"
+    return Remark.warning(f"{backups} will save nothing: {why}. Give a database `database`, and other files {remedy}")
 
 
 def _content_text(member: Member) -> str:

@@ -53,7 +53,7 @@ def stack_problems(
             late_s = _overdue_s(record, kind, starts[kind], now_s)
             if now_s < late_s:
                 continue
-            last = next((transfer for transfer in record.transfers if transfer.kind is kind), None)
+            last = next((transfer for transfer in record.ordinary if transfer.kind is kind), None)
             why = (last.error or last.message or last.warning) if last and not last.is_complete else ""
             problem = _problem(record, covered.cluster, kind, OVERDUE[kind], f"its {kind} is overdue")
             problems.append(replace(problem, error=why, since_s=late_s))
@@ -61,14 +61,14 @@ def stack_problems(
 
 
 def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[StackTransfer]:
-    """The failures that no later success has made up for, newest first."""
+    """The failures that no later success has made up for, newest first. Frequent backups have their own problem."""
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
         is_fixed = any(_makes_up_for(success, transfer) for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
-        elif transfer.state is TransferState.FAILED and not is_fixed:
+        elif transfer.state is TransferState.FAILED and not (is_fixed or transfer.is_frequent):
             found.append(transfer)
     return found
 
@@ -103,7 +103,7 @@ def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: Sche
         last_s = last_past_s((good.ended_s for good in own if good.is_complete), now_s)
     since_s = max(start.since_s, min(now_s, last_s))
     missed = tuple((due.due_s, due.ended_s) for due in own if due.state is TransferState.MISSED)
-    is_catching_up = record.active is not None or now_s - turn_s(record, kind, now_s) < PLANNING_S
+    is_catching_up = record.active_ordinary is not None or now_s - turn_s(record, kind, now_s) < PLANNING_S
     grace_s = LATE_MAX_S if is_catching_up else PLANNING_S
     work = Recurrence(start.schedule, start.timezone, since_s, missed, grace_s)
     served = (due for due in own if due.due_s and due.state in (TransferState.SUCCEEDED, TransferState.SKIPPED))
@@ -171,7 +171,9 @@ def _last_error(record: StackTransferRecord, kind: StackTransferKind) -> str:
 
 
 def _summary(record: StackTransferRecord) -> StackBackupSummary:
-    summary = StackBackupSummary(record.stack, record.active, _last_error(record, BACKUP), _last_error(record, DRILL))
+    summary = StackBackupSummary(
+        record.stack, record.active_ordinary, _last_error(record, BACKUP), _last_error(record, DRILL)
+    )
     if good := record.last_good:
         summary = replace(summary, set_id=good.set_id, set_s=good.set_s)
     if good and (drill := record.last_proof):

@@ -52,7 +52,8 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
     kept = []
     kind = new.transfer.kind
     for stored in (new, *document.transfers):
-        category = (stored.transfer.kind, stored.transfer.state, stored.transfer.is_complete)
+        transfer = stored.transfer
+        category = (transfer.kind, transfer.state, transfer.is_complete, transfer.is_frequent)
         seen[category] += 1
         if seen[category] <= KEPT or stored.is_unfinished:
             kept.append(stored)
@@ -117,8 +118,11 @@ def without_dump(document: StoredStackTransfers, lost: SavedDump) -> StoredStack
 
 
 def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
-    """By volume, its dump in the newest good backup that has one. A set of a stopped database has none."""
-    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
+    """By volume, its dump in the newest good backup that has one. A set of a stopped database has none.
+
+    Frequent backups write no events. So they come last, or no user would hear that a dump has shrunk.
+    """
+    backups = (transfer for transfer in record.ordinary if transfer.kind is StackTransferKind.BACKUP)
     good = [*(backup for backup in backups if backup.state is TransferState.SUCCEEDED), record.last_good]
     return {part.volume: part for backup in reversed(good) if backup for part in backup.parts if part.service}
 
@@ -126,17 +130,26 @@ def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
 def undrilled_set(record: StackTransferRecord) -> StackTransfer | None:
     """The last good backup, if it has a dump of a recipe or image that has not passed a drill, and has had none itself.
 
-    After a drill that failed or was cancelled, only the next set is due again.
+    After a drill that failed or was cancelled, only the next set that is no frequent one is due again.
     """
     good = record.last_good
     if good is None or good.kind is not StackTransferKind.BACKUP:
         return None
     if _dump_sources(good) <= (_dump_sources(record.last_proof) if record.last_proof else set()):
         return None
+    if good.is_frequent and _has_drilled_in_vain(record):
+        return None
     later = takewhile(lambda transfer: transfer.id != good.id, record.transfers)
     drills = (drill for drill in later if drill.kind is StackTransferKind.DRILL and drill.set_id in ("", good.set_id))
     untried = (TransferState.SKIPPED, TransferState.MISSED)
     return good if all(drill.state in untried for drill in drills) else None
+
+
+def _has_drilled_in_vain(record: StackTransferRecord) -> bool:
+    """Whether a drill has failed or was cancelled, and no ordinary transfer has succeeded since."""
+    recent = takewhile(lambda transfer: not transfer.is_complete, record.ordinary)
+    states = {transfer.state for transfer in recent if transfer.kind is StackTransferKind.DRILL}
+    return not states.isdisjoint((TransferState.FAILED, TransferState.CANCELLED))
 
 
 def _dump_sources(transfer: StackTransfer) -> set[tuple[str, str, str]]:
@@ -148,7 +161,7 @@ def reservation_of(transfer: StackTransfer) -> Reservation:
     volumes = tuple(part.volume for part in transfer.parts if transfer.kind is not StackTransferKind.DRILL)
     nodes = tuple(dict.fromkeys(part.node_id for part in transfer.parts))
     reservation = Reservation(transfer.cluster, transfer.stack, transfer.kind, volumes, nodes, transfer.repository)
-    return replace(reservation, creates_repository=transfer.step is StackStep.INIT)
+    return replace(reservation, creates_repository=transfer.step is StackStep.INIT, is_frequent=transfer.is_frequent)
 
 
 # --- Views

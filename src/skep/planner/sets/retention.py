@@ -2,7 +2,7 @@
 
 A set consists of its parts, a snapshot for each volume, and of the seal, a snapshot that names them. They stay or go
 together. `planner/backups/retention.py` says what `keep` covers. A dump without a seal stays at least until a newer
-set is whole.
+set is whole. For frequent backups, that holds only for the newest dump of each volume.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -61,11 +61,15 @@ def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> lis
         if part.part_of and (part.cluster, part.origin, part.part_of.stack) == own
     ]
     sealed = {backup.id for backup in listing.sets}
-    sets += _unsealed({id: part for id, part in parts if id not in sealed}, rules)
+    frequent_dumps = [backup for backup in listing.dumps if backup.reason is SetReason.FREQUENT]
+    frequent_dumps = [backup for backup in frequent_dumps if (backup.cluster, backup.origin, backup.stack) == own]
+    described = sealed | {backup.id for backup in frequent_dumps}
+    sets += _unsealed({id: part for id, part in parts if id not in described}, rules)
     readable = sorted((backup for backup in reversed(sets) if backup.is_readable), key=lambda backup: -backup.time_s)
     kept = {backup.id for backup in _kept(readable, rules, now_s)}
     kept_parts = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
     kept_parts |= _newest_dumps(listing.dumps, sets, now_s)
+    kept_parts |= _covered_dumps(frequent_dumps, sets, rules, now_s)
     # All snapshots of these sets stay, because no readable seal says which of them count.
     unsettled = {*rules.spared, *sealed} - {backup.id for backup in readable}
     unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
@@ -78,7 +82,26 @@ def _newest_dumps(dumps: Sequence[BackupSet], sets: Sequence[BackupSet], now_s: 
     """The snapshots of the dumps that no whole set has followed. A set from the future may be older than they are."""
     times_s = (backup.time_s for backup in sets if backup.is_whole and not is_future(backup.time_s, now_s))
     last_s = max(times_s, default=0.0)
-    return {part.snapshot for backup in dumps if backup.time_s >= last_s for part in backup.parts}
+    newer = [backup for backup in dumps if backup.time_s >= last_s]
+    ordinary = {part.snapshot for backup in newer if backup.reason is not SetReason.FREQUENT for part in backup.parts}
+    past = (backup for backup in newer if not is_future(backup.time_s, now_s))
+    newest = {(backup.origin, part.volume): part.snapshot for backup in past for part in backup.parts}
+    return ordinary.union(newest.values())
+
+
+def _covered_dumps(dumps: Sequence[BackupSet], sets: Sequence[BackupSet], rules: Retention, now_s: float) -> set[str]:
+    """The snapshots of the frequent backups without a seal that stay. Newer whole sets take their place."""
+    restorable = sorted((*dumps, *(backup for backup in sets if backup.is_whole)), key=lambda backup: -backup.time_s)
+    return {part.snapshot for backup in _kept(restorable, rules, now_s) if backup.dumps_only for part in backup.parts}
+
+
+def frequent_among(listing: Listing, ids: Sequence[str]) -> list[str]:
+    """Those of these snapshots that a seal or a dump shows to be of frequent backups, in the same order."""
+    backups = [backup for backup in (*listing.sets, *listing.dumps) if backup.reason is SetReason.FREQUENT]
+    names = {backup.name for backup in backups}
+    snapshots = {part.id for part in listing.snapshots if part.part_of in names}
+    snapshots.update(seal for backup in backups for seal in backup.seals)
+    return [id for id in ids if id in snapshots]
 
 
 def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[BackupSet]:
@@ -92,7 +115,7 @@ def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[Backu
         if (known := backups.get(id)) is None:
             yield BackupSet(id, rules.stack, part.time_s, reason=SetReason.SCHEDULE, missing=(part.volume,))
         elif known.state is TransferState.SUCCEEDED:
-            reason = SetReason.SCHEDULE if known.due_s or known.release else SetReason.MANUAL
+            reason = SetReason.SCHEDULE if known.due_s or known.release or known.is_frequent else SetReason.MANUAL
             yield BackupSet(id, rules.stack, known.set_s, reason=reason, missing=(part.volume,))
 
 

@@ -32,6 +32,7 @@ from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
+from skep.planner.sets import frequent
 from skep.planner.sets.app_outcomes import shortened
 from skep.planner.sets.dumps_only import why_given_up
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
@@ -350,14 +351,23 @@ def abandoned(stored: StoredStackTransfer, error: str, now_s: float) -> StoredSt
 
 
 def given_way(stored: StoredStackTransfer, to: str, now_s: float) -> StoredStackTransfer:
-    """End a drill at once, for the work that `to` names. It has only scratch volumes, whose clean-up can follow.
+    """End a drill or a frequent backup at once, for the work that `to` names.
 
-    A drill that already has its result keeps it.
+    Neither stops a service or writes a real volume, so the clean-up can follow. One that has its result keeps it.
     """
     if stored.outcome or stored.has_begun(StackStep.CLEAN):
         return _ended(stored, now_s)
     skipped = replace(stored, outcome=TransferState.SKIPPED, steps=tuple(map(_given_up, stored.steps)))
     return _with(_ended(skipped, now_s), message=f"it gave way to {to}")
+
+
+def is_delicate(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> bool:
+    """Whether a backup is in a short step that should not be broken off.
+
+    A half-made repository takes no backup, and a seal that arrives late names parts that retention may forget.
+    """
+    is_of_files = volume_transfer is not None and volume_transfer.transfer.step is TransferStep.INIT
+    return is_of_files or any(step.kind in (StackStep.INIT, StackStep.SEAL) for step in stored.running)
 
 
 def _ended(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
@@ -378,6 +388,8 @@ def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
     observed = facts.observed
     transfer = stored.transfer
     assert observed is not None
+    if _follows_frequent(stored, facts):
+        return Wait("waiting for the end of a frequent backup's jobs", STALL_S)
     if transfer.kind is DRILL and facts.is_pruning:
         return Wait(f"waiting until repository {transfer.repository} is pruned")
     if transfer.kind is BACKUP:
@@ -394,11 +406,19 @@ def _begin(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
     return _done(stored, step)
 
 
+def _follows_frequent(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
+    """Whether a frequent backup of the stack has given way, and has not yet left its database and its volumes."""
+    of_stacks = (other.transfer.stack for other in facts.other_stack_transfers if other.transfer.is_frequent)
+    of_volumes = (other.transfer for other in facts.all_volume_transfers if other.is_frequent)
+    return stored.transfer.stack in {*of_stacks, *(files.stack for files in of_volumes if files.is_active)}
+
+
 def _wait_before_backup(stored: StoredStackTransfer, observed: StackObservation, now_s: float) -> Wait | None:
     """What a backup waits for, if anything: the end of a deploy, a new plan, or a healthy database to dump."""
     transfer = stored.transfer
     # A deploy that never ends must not keep the stack from being backed up.
-    has_waited_enough = now_s - transfer.created_s >= WAIT_S
+    # A frequent backup has had that wait before its start.
+    has_waited_enough = transfer.is_frequent or now_s - transfer.created_s >= WAIT_S
     # The backup before a release never waits, because that deploy waits for it.
     if observed.is_deploying and not transfer.release and not has_waited_enough:
         return Wait(f"waiting until the deploy of stack {transfer.stack} has ended")
@@ -406,8 +426,10 @@ def _wait_before_backup(stored: StoredStackTransfer, observed: StackObservation,
         return REPLAN
     if down := [part.service for part in transfer.parts if part.service and not observed.is_up(part.service)]:
         name = observed.stack.services[down[0]].name
-        advice = f"To save its files instead, run `skep workload stop {name}`"
-        return Wait(f"the dump needs {name}, which does not run or is not healthy. {advice}", HEALTHY_S)
+        why = f"the dump needs {name}, which does not run or is not healthy"
+        if transfer.is_frequent:
+            return Wait(why, frequent.BLOCKED_S)
+        return Wait(f"{why}. To save its files instead, run `skep workload stop {name}`", HEALTHY_S)
     return None
 
 
@@ -448,6 +470,8 @@ def _follow_volume_transfer(
 ) -> Decision:
     """Wait for the volume transfer, and fail if it fails. The wait has no limit, because that transfer has its own."""
     if why := why_given_up(stored, volume_transfer, facts.last_good, facts.now_s):
+        return failed(stored, why, TransferState.SKIPPED)
+    if why := frequent.why_blocked(volume_transfer, facts.now_s):
         return failed(stored, why, TransferState.SKIPPED)
     if volume_transfer.outcome:
         return failed(_with(stored, step=step.kind), volume_transfer.transfer.error, volume_transfer.outcome)
@@ -496,6 +520,14 @@ def holds_deploys(stored: StoredStackTransfer, volume_transfer: StoredTransfer |
     # A restore would undo the migration of a release, until it starts the services again.
     is_before_start = volume_transfer is None or TransferStep.START in volume_transfer.steps
     return stored.has_left(StackStep.VOLUMES) and is_before_start
+
+
+def may_still_dump(stored: StoredStackTransfer) -> bool:
+    """Whether a dump was broken off, and the clean-up has not yet seen its container end.
+
+    Its connection still holds locks. A migration would queue behind them, and block all reads of its table.
+    """
+    return any(step.kind is StackStep.DUMP and step.state == "aborted" for step in stored.steps)
 
 
 def _follow_builds(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:

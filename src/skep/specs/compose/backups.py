@@ -4,9 +4,11 @@ The file's policy backs up the stack as a whole, and each such backup is called 
 policy outside the set. Any other volume may only set `while`.
 
 The short form `backup: NAME` stands for the usual policy. It becomes a long form here, so nothing else knows of it.
+The key `every` implies the same defaults.
 """
 
-from dataclasses import fields
+from collections.abc import Mapping
+from dataclasses import fields, replace
 from enum import Enum
 from hashlib import sha256
 from typing import get_args
@@ -24,7 +26,7 @@ from skep.model.backup_policy import (
 )
 from skep.model.defaults import Defaults
 from skep.model.timetable import schedule_fault
-from skep.specs.backup_policy import KEEPS_NOTHING, stack_policy, stop_deadline_s
+from skep.specs.backup_policy import KEEPS_NOTHING, every_s, stack_policy, stop_deadline_s
 from skep.specs.compose import scalars, schedules
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.report import Place, Report
@@ -50,23 +52,42 @@ class _UsualSchedule(Enum):
     WEEKLY = "5 * * 0"
 
 
+_USUAL_KEEP = {"daily": 7, "weekly": 4}
+_FREQUENT_KEEP = {"last": 16, "hourly": 24}
+"""The rules that `every` adds to `keep`, unless they are written."""
+
+
 def _short_form(node: Node, place: Place, context: Context) -> Preset:
     """The shape of `backup: NAME`: nightly, 7 daily and 4 weekly."""
     repository = text(node, place, context)
     if repository.lower() in ("true", "false"):
         raise ValueError("must be a mapping, or the name of a repository")
     keep = Section(place)
-    keep.put("daily", 7, place)
-    keep.put("weekly", 4, place)
+    _fill_in(keep, _USUAL_KEEP, place)
     return Preset(place, "to", to=repository, schedule=_UsualSchedule.NIGHTLY, keep=keep)
 
 
 def _short_form_of_stack(node: Node, place: Place, context: Context) -> Preset:
     """The shape of a stack's `backup: NAME`, which adds backups before releases, and a weekly drill."""
     backup = _short_form(node, place, context)
-    backup.put("before_release", context.report.defaults.short_form_before_release, place)
-    backup.put("drill", _UsualSchedule.WEEKLY, place)
+    _fill_in(backup, _usual_times(context.report.defaults), place)
     return backup
+
+
+def _usual_times(defaults: Defaults) -> dict[str, object]:
+    """The keys that say when a stack usually has its backups and drills."""
+    return {
+        "schedule": _UsualSchedule.NIGHTLY,
+        "before_release": defaults.short_form_before_release,
+        "drill": _UsualSchedule.WEEKLY,
+    }
+
+
+def _fill_in(section: Section, defaults: Mapping[str, object], place: Place) -> None:
+    """Add the defaults whose keys no file has written."""
+    for key, value in defaults.items():
+        if key not in section.places:
+            section.put(key, value, place)
 
 
 def _before_release(written: str) -> BeforeRelease:
@@ -90,7 +111,11 @@ _KEYS = {
     "while": choice(*get_args(While)),
     "stop_deadline": scalar(lambda written: stop_deadline_s(scalars.duration(written) / scalars.NANO)),
 }
-_STACK_KEYS = {"before_release": scalar(_before_release), "drill": text}
+_STACK_KEYS = {
+    "before_release": scalar(_before_release),
+    "drill": text,
+    "every": scalar(lambda written: every_s(scalars.duration(written) / scalars.NANO)),
+}
 _SCHEDULES = ("schedule", "drill")
 
 _MISPLACED = dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level x-skep.backup"))
@@ -102,13 +127,16 @@ NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: REPOSITOR
 
 
 def complete_schedules(namespace: Namespace) -> None:
-    """Give the schedules of each short form their minute, in place. Call this first, on the merged files.
+    """Add the schedules that `every` implies, and give each usual one its minute. Call this first, on the merged files.
 
     A volume's minute comes from its own name, so that two stacks that share it have the same policy.
     """
     volumes = namespace.project.section("volumes")
     backups = [(namespace.name(key, volumes[key]), _backup(volumes, key)) for key in volumes]
-    backups.append((namespace.stack, namespace.project.section(EXTENSION, "backup")))
+    of_stack = namespace.project.section(EXTENSION, "backup")
+    if "every" in of_stack.places:
+        _fill_in(of_stack, _usual_times(namespace.report.defaults), of_stack.at("every"))
+    backups.append((namespace.stack, of_stack))
     for name, backup in backups:
         for key in _SCHEDULES:
             if isinstance(usual := backup.get(key), _UsualSchedule):
@@ -132,7 +160,11 @@ def policy_of_stack(namespace: Namespace) -> StackPolicy | None:
     _check_policy(backup, namespace.report)
     drill = " ".join(backup.get("drill", "").split())
     shared = _policy(backup, namespace.report.defaults)
-    return stack_policy(shared, before_release=backup.get("before_release", False), drill=drill)
+    policy = stack_policy(shared, before_release=backup.get("before_release", False), drill=drill)
+    if "every" not in backup:
+        return policy
+    rules = _FREQUENT_KEEP | backup.get("keep", _USUAL_KEEP)
+    return replace(policy, every_s=backup["every"], keep=Keep(**rules), implied_keep="keep" not in backup)
 
 
 def policies(keys: set[str], namespace: Namespace) -> tuple[tuple[str, BackupPolicy], ...]:

@@ -27,6 +27,8 @@ const STATES = {
 const STACK_REASONS = new Set([
   "BackupFailed",
   "BackupOverdue",
+  "FrequentBackupOverdue",
+  "FilesLeftOut",
   "WriterKilled",
   "RestoreFailed",
   "DrillFailed",

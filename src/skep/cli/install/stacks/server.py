@@ -7,7 +7,10 @@ from typing import Any
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError, is_refused_for
-from skep.cli.install.older_servers import without_compose_key, without_new_defaults, without_own_start_periods
+from skep.cli.install.older_servers import (
+    REWRITES,
+    without_new_defaults,
+)
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.output import INDENT, remark_line, remarks_of
 from skep.cli.sender import SENDER, sender_body
@@ -131,10 +134,9 @@ class StackServer:
         except CommandError as error:
             if is_refused_for(error, SENDER) and SENDER in body:
                 return self._plan(name, request, {key: value for key, value in body.items() if key != SENDER})
-            if is_refused_for(error, ".Options.Compose"):  # an older server can still name the changed values
-                return self._plan(name, [*map(without_compose_key, request)], body)
-            if is_refused_for(error, ".Options.OwnStartPeriod"):
-                return self._plan(name, [*map(without_own_start_periods, request)], body)
+            for field, rewrite in REWRITES.items():  # an older server can still name the changed values
+                if is_refused_for(error, field):
+                    return self._plan(name, [*map(rewrite, request)], body)
             if is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in body:
                 return self._plan(name, request, {**body, "newRepositories": _repositories_of(request)})
             if is_refused_for(error, "Defaults") and any(stack.spec.contents.defaults.name for stack in request):

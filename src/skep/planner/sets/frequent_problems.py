@@ -1,0 +1,69 @@
+"""Derives the problem of a stack whose frequent backups save nothing, or leave its files out."""
+
+from dataclasses import replace
+
+from skep.model.durations import duration_text
+from skep.model.overview import Attention, ProblemView
+from skep.model.sets import StackTransferKind, StackTransferRecord
+from skep.model.spec import Kind
+from skep.model.transfers import TransferState
+from skep.planner.backups.clocks import last_past_s
+from skep.planner.backups.members import CoveredStack
+from skep.planner.sets.frequent import has_given_way
+
+FREQUENT_OVERDUE = "FrequentBackupOverdue"
+FILES_LEFT_OUT = "FilesLeftOut"
+
+INTERVALS = 4
+PATIENCE_MIN_S = 3600.0
+"""A problem begins after so many INTERVALS without a success, but no sooner than this."""
+
+
+def frequent_problems(record: StackTransferRecord, covered: CoveredStack, now_s: float) -> list[ProblemView]:
+    """The problem of the stack's frequent backups, if they have one. Any other backup does their work too."""
+    if not (covered.policy.every_s and record.frequent_since_s):
+        return []
+    patience_s = max(PATIENCE_MIN_S, INTERVALS * covered.policy.every_s)
+    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
+    good = [backup for backup in backups if backup.state is TransferState.SUCCEEDED]
+    saved_s = max(record.frequent_since_s, last_past_s((one.ended_s for one in good), now_s))
+    whole_s = max(record.frequent_since_s, last_past_s((one.ended_s for one in good if one.is_complete), now_s))
+    if now_s < whole_s + patience_s:
+        return []
+    overdue = ProblemView(
+        id=f"{Kind.STACK}/{record.stack}/FrequentBackup",
+        attention=Attention.NEEDS_YOU,
+        kind=Kind.STACK.value,
+        subject=record.stack,
+        name=record.stack,
+        reason=FREQUENT_OVERDUE,
+        cause=f"no frequent backup has succeeded for over {duration_text(patience_s)}",
+        error=_why_overdue(record),
+        since_s=saved_s + patience_s,
+        cluster=covered.cluster,
+        advice="Fix the cause. The next good backup ends this problem.",
+        command=f"skep stack backups {record.stack}",
+    )
+    if now_s >= overdue.since_s:
+        return [overdue]
+    left_out = replace(
+        overdue,
+        id=f"{Kind.STACK}/{record.stack}/{FILES_LEFT_OUT}",
+        attention=Attention.UNDER_WAY,
+        reason=FILES_LEFT_OUT,
+        cause=f"its frequent backups have left the files out for over {duration_text(patience_s)}",
+        error=good[0].warning,
+        since_s=whole_s + patience_s,
+        advice="Until the cause is fixed, only the scheduled backup saves the files.",
+    )
+    return [left_out]
+
+
+def _why_overdue(record: StackTransferRecord) -> str:
+    ended = (backup for backup in record.transfers if backup.is_frequent and not backup.is_active)
+    last = next((backup for backup in ended if not has_given_way(backup)), None)
+    if last and last.state is not TransferState.SUCCEEDED:
+        return last.error or last.message
+    if record.active:
+        return f"a {record.active.kind} of the stack is still running"
+    return "they have had to wait for other work on the stack, its nodes or its repository"
