@@ -37,6 +37,7 @@ class Part:
     volume_bytes: beside a dump, the size of the volume itself, or 0 if that is unknown.
     recipe: skep's own commands that made the dump, such as `postgres/1`. Empty for files, and for a user's `dump`.
     image: that which has written a database's files. A listing takes it from the snapshot, not from the seal.
+    twin: the official image of that image's real version, if the snapshot records one.
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
     uploaded_bytes: what all its passes have added to the repository, after compression. None in older sets.
@@ -52,6 +53,7 @@ class Part:
     mount: str = ""
     source: str = ""
     image: str = ""
+    twin: str = ""
     uploaded_bytes: int | None = None
 
     @property

@@ -76,7 +76,7 @@ class SnapshotKind(StrEnum):
     """A pass that was neither confirmed nor sealed. It may be torn or incomplete."""
     BACKUP = "backup"
     REPLACED = "replaced"
-    """The data that a restore or move was about to overwrite. Retention neither counts nor removes it."""
+    """An old copy, or data that a restore or move was about to overwrite. Retention neither counts nor removes it."""
     PART = "part"
     """The volume's files in a set."""
     DUMP = "dump"
@@ -99,6 +99,7 @@ class Snapshot:
     image: that of the database whose files it holds. Without a tag, a part has that of its set's only database.
     manual_on: as in `Confirm`.
     set_reason: why the set of a sealed part was taken.
+    twin, old_node: as in `Backup`.
     """
 
     id: str
@@ -114,6 +115,8 @@ class Snapshot:
     image: str = ""
     manual_on: str = ""
     set_reason: SetReason | None = field(default=None, compare=False)
+    twin: str = ""
+    old_node: str = ""
 
     @property
     def reason(self) -> SetReason:
@@ -144,6 +147,8 @@ class Backup:
     is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
         which would wait for every lock of the repository.
     image: that of the database which has written the files, if any.
+    twin: the official image of its real version, such as `mysql:8.4`, if its name tells none and a node does.
+    old_node: the name of the node, if the data is its old copy. That also counts as replaced.
     manifest: the set of a dump, with that part alone. The dump's tags record it, so that it is usable without a seal.
     staged: the scratch volume with a staged copy of `volume`, which is read in its place.
     draft: the snapshot that has read all files before they were staged. Their ctimes have changed since, so a file is
@@ -156,6 +161,8 @@ class Backup:
     dump_of: str = ""
     is_replaced: bool = False
     image: str = ""
+    twin: str = ""
+    old_node: str = ""
     manifest: BackupSet | None = None
     staged: str = ""
     draft: str = ""

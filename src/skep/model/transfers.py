@@ -119,7 +119,8 @@ class TransferRequest:
 
     cluster: by default the only one that has the volume.
     repository: by default that of the volume's policy, or else the only one.
-    node: the target of a move or restore, by name or ID. On plain Engines it names an engine.
+    node: by name or ID, the target of a move or restore, or the node whose old copy a backup saves. On plain Engines
+        it names an engine.
     during: overrules the policy's `while` for a backup.
     at_s, snapshot: a restore takes the newest snapshot up to this wall time, or the one whose ID starts so.
     as_name: a restore creates this volume, and touches no service.
@@ -151,6 +152,22 @@ class TransferRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class CopyReader:
+    """A container that can open a saved copy of a volume, which it mounts at `target`.
+
+    `database` is the service whose server it runs, with that one's `user` and `pgdata`. For other files it is empty,
+    and `image` has only a shell and its tools.
+    """
+
+    image: str
+    target: str
+    subpath: str = ""
+    database: str = ""
+    user: str = ""
+    pgdata: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Transfer:
     """One backup, restore or move. Times are wall times, or 0 if they do not apply.
 
@@ -164,6 +181,7 @@ class Transfer:
     gives no IDs for them. `lock` names the holder of the repository's lock, while the step waits for that.
     `freezeFault` says why a backup could not freeze its writers. It then stops them if it may, and otherwise fails.
     `frozenSeconds` is its longest freeze. `killed` are the writers that Docker was seen to kill in its stop.
+    `isOfOldCopy`: it saves the old copy on `source`, which is no backup of the live volume. `reader` can open that.
     `longFreeze` is the estimate of its last freeze, if that was long.
     """
 
@@ -202,6 +220,8 @@ class Transfer:
     freeze_fault: str = ""
     frozen_s: float = 0.0
     killed: tuple[str, ...] = ()
+    is_of_old_copy: bool = False
+    reader: CopyReader | None = None
     long_freeze: LongFreeze | None = None
 
     @property
@@ -238,6 +258,7 @@ class SnapshotView:
     """A snapshot of a volume. A `saved` one has data that a restore or move overwrote, and is restored only by ID.
 
     `stack` is set if it is part of a backup of that stack. A `dump` is restored only with its stack.
+    `oldNode` is set if a `saved` one has that node's old copy instead.
     """
 
     id: str
@@ -246,6 +267,7 @@ class SnapshotView:
     purpose: Literal["backup", "saved", "dump"] = "backup"
     size_bytes: int | None = None
     stack: str = ""
+    old_node: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -267,12 +289,19 @@ class VolumeHistoryView:
 
 @dataclass(frozen=True, slots=True)
 class OldCopy:
-    """A copy of a volume that no service uses. `isWhole` is false if a transfer to it was interrupted."""
+    """A copy of a volume that no service uses. `isWhole` is false if a transfer to it was interrupted.
+
+    `isUnsaved`: it may have writes that neither the live copy nor a snapshot has. `snapshot` is set once it is saved.
+    `image` is that of the database which has written it, if known.
+    """
 
     node: str
     node_id: str
     since_s: float = 0.0
     is_whole: bool = True
+    is_unsaved: bool = False
+    snapshot: str = ""
+    image: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -327,6 +356,7 @@ class TransferItem:
     is_done: the present step has nothing more to do for it.
     awaits: the command that loads its dump, if it only follows another volume. Until then, it counts as partial.
     image: that of the database which has written the volume, if any. Its snapshots record that.
+    twin: the official image of that image's real version, if its name tells none and a node does.
     live_image, next_image: the image that this database's service has in the Swarm, and that of its next start.
     is_frozen: a backup freezes its writers for a moment if they change it, and does not stop them.
     is_staged: the present attempt of that backup has staged a copy of it.
@@ -368,6 +398,7 @@ class TransferItem:
     awaits: str = ""
     source: str = ""
     image: str = ""
+    twin: str = ""
     live_image: str = ""
     next_image: str = ""
     is_frozen: bool = False

@@ -58,7 +58,7 @@ def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
     if stored.is_anywhere and transfer.step in ON_REPOSITORY:
         return ""
     is_on_target = transfer.step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
-    if is_on_target:
+    if is_on_target and not transfer.is_of_old_copy:
         return stored.target_of(item)[0]
     return transfer.source_id or item.home_id
 
@@ -94,14 +94,17 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     step = job.step
     action: restic.Action
     if step is TransferStep.STAGED_BACKUP:
-        action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored), image=item.image)
+        action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored))
+        action = replace(action, image=item.image, twin=item.twin)
         action = replace(action, staged=staged_name(owner_of(stored), volume), draft=job.snapshot)
     elif step is TransferStep.FIRST_SAVE:
         action = restic.Backup(volume)
     elif step in BACKUPS:
         action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
-        action = replace(action, image=item.image)
+        action = replace(
+            action, image=item.image, twin=item.twin, old_node=item.home if transfer.is_of_old_copy else ""
+        )
     elif step in RESTORES:
         # With `--as` or `--stack`, the snapshot is of another volume than the one that is written. An UNDO's never is.
         other = transfer.volume if transfer.as_name else item.source

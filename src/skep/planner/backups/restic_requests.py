@@ -30,6 +30,7 @@ from skep.planner.backups.restic_tags import (
     VOLUMES,
     build_tags,
     dump_tags,
+    host_of,
     image_tags,
     seal_tags,
     set_tags,
@@ -309,7 +310,7 @@ def _kind_saved_by(backup: restic.Backup) -> SnapshotKind:
 def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
     """The arguments of SCRIPT for the order's action."""
     action = inputs.order.action
-    host = f"--host={inputs.order.cluster}"
+    host = f"--host={host_of(inputs.order)}"
     origin = ORIGIN_TAG + inputs.origin
 
     def own(volume: str, kind: SnapshotKind, *more: str) -> list[str]:
@@ -325,7 +326,7 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["cat", "config"]
         case restic.Backup(volume, read_all, part_of, dump_of):
             of_set = set_tags(part_of) if part_of else ()
-            of_content = dump_tags(action.manifest) if action.manifest else image_tags(action.image)
+            of_content = dump_tags(action.manifest) if action.manifest else image_tags(action.image, action.twin)
             tags = own(dump_of or volume, _kind_saved_by(action), *of_set, *of_content)
             force = ["--force"] if read_all else []
             parent = ["--ignore-ctime", f"--parent={action.draft}"] if action.draft else []

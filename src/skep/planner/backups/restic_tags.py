@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, urlencode
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.database_images import server_in, writer_of
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at
-from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.restic import Backup, Listing, Order, Snapshot, SnapshotKind
 from skep.model.saved_builds import SavedBuild
 
 FORMAT = "1"
@@ -52,14 +52,23 @@ PART_KINDS = (SnapshotKind.PART, SnapshotKind.DUMP)
 # --- Writing
 
 
+def host_of(order: Order) -> str:
+    """The host of an order's snapshots: the name of its cluster, and for an old copy `CLUSTER/NODE`.
+
+    So restic takes no old copy for the parent of a pass, and earlier versions of skep take it for another cluster's.
+    """
+    old_node = order.action.old_node if isinstance(order.action, Backup) else ""
+    return f"{order.cluster}/{old_node}" if old_node else order.cluster
+
+
 def set_tags(name: SetName) -> list[str]:
     """The tags that a set's seal and parts share."""
     return [_FORMAT_TAG + FORMAT, STACK_TAG + name.stack, SET_TAG + name.id]
 
 
-def image_tags(image: str) -> list[str]:
+def image_tags(image: str, twin: str = "") -> list[str]:
     """The tag with which a snapshot of a database's files names the image that wrote them, if that is known."""
-    return [_IMAGE_TAG + _query(image=image)] if image else []
+    return [_IMAGE_TAG + _query(image=image, version=twin)] if image else []
 
 
 def seal_tags(backup: BackupSet) -> list[str]:
@@ -216,8 +225,17 @@ def snapshot_of(entry: JsonObject) -> Snapshot | None:
     sizes = sizes_of(object_at(entry, "summary"))
     cluster, origin = _cluster_and_origin(entry)
     found = Snapshot(str(entry["id"]), volume, kind, time_of(entry["time"]), cluster, origin, *sizes, part_of=part_of)
-    image = next((fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG) if "service" not in fields), "")
-    return replace(found, manual_on=_value(entry, MANUAL_TAG), image=writer_of(image, _values(entry, POSTGRES_TAG)))
+    if kind is SnapshotKind.REPLACED:
+        cluster, _, old_node = cluster.partition("/")
+        found = replace(found, cluster=cluster, old_node=old_node)
+    writer = next((fields for fields in _queries(entry, _IMAGE_TAG) if "service" not in fields), {})
+    postgres_majors = _values(entry, POSTGRES_TAG)
+    return replace(
+        found,
+        manual_on=_value(entry, MANUAL_TAG),
+        image=writer_of(writer.get("image", ""), postgres_majors),
+        twin=writer_of(writer.get("version", ""), postgres_majors),
+    )
 
 
 def _set_of(entry: JsonObject, snapshots: Mapping[str, Snapshot]) -> BackupSet | None:
@@ -274,8 +292,8 @@ def _with_snapshots(backup: BackupSet, snapshots: Mapping[str, Snapshot]) -> Bac
         return found.id if found and is_meant else ""
 
     def completed(part: Part) -> Part:
-        present_id = id_of(part)
-        return replace(part, snapshot=present_id, image=snapshots[present_id].image) if present_id else part
+        found = snapshots.get(id_of(part))
+        return replace(part, snapshot=found.id, image=found.image, twin=found.twin) if found else part
 
     parts = tuple(map(completed, backup.parts))
     return replace(backup, parts=parts, missing=tuple(part.volume for part in backup.parts if not id_of(part)))

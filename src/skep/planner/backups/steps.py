@@ -794,6 +794,8 @@ def _after_snapshot(stored: StoredTransfer, job: StoredJob, snapshot: Snapshot) 
     is_shown = volume == stored.items[0].volume  # users see the snapshots of the first volume
     if job.step is TransferStep.FIRST_SAVE:
         return _with_item(stored, volume, first_saved=snapshot.id)
+    if stored.transfer.is_of_old_copy:
+        stored = _with_view(stored, snapshot_s=snapshot.time_s, size_bytes=snapshot.size_bytes)
     if job.step in (TransferStep.SAVE, TransferStep.KEEP):
         stored = _with_item(stored, volume, saved=snapshot.id)
         if is_shown and job.step is TransferStep.KEEP:
@@ -818,7 +820,9 @@ def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransf
         stored = _with_item(stored, job.volume, is_read=True)
     elif job.step is TransferStep.READ_BACK:
         stored = _with_item(stored, job.volume, is_read_back=True)
-        if job.volume == stored.items[0].volume and not saves_draft(stored):
+        if stored.transfer.is_of_old_copy:
+            stored = _with_view(stored, snapshot=job.snapshot)
+        elif job.volume == stored.items[0].volume and not saves_draft(stored):
             stored = _with_view(stored, saved_snapshot=job.snapshot)
     return replace(stored, has_repository=True)
 

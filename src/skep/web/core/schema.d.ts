@@ -192,6 +192,15 @@ export interface Contents {
   names: Array<string>;
 }
 
+export interface CopyReader {
+  image: string;
+  target: string;
+  subpath: string;
+  database: string;
+  user: string;
+  pgdata: string;
+}
+
 export interface DeleteBody {
   files: Array<FileBody>;
   cascade?: boolean;
@@ -530,6 +539,15 @@ export interface LinkBody {
   rotate?: boolean;
 }
 
+export interface LongFreeze {
+  seconds: number;
+  volume: string;
+  file: string;
+  sizeBytes: number;
+  fileCount: number;
+  copiedBytes: number;
+}
+
 export interface MaintainBody {
   run?: string;
   reboot?: "never" | "if-required" | "always";
@@ -659,6 +677,9 @@ export interface OldCopy {
   nodeId: string;
   sinceSeconds: number;
   isWhole: boolean;
+  isUnsaved: boolean;
+  snapshot: string;
+  image: string;
 }
 
 export interface Overview {
@@ -1131,6 +1152,7 @@ export interface SetView {
   proof: Proof | null;
   provenSeconds: number;
   restoreSeconds: number;
+  uploadedBytes: number | null;
 }
 
 export type Severity = "note" | "warning" | "blocked";
@@ -1142,6 +1164,7 @@ export interface SnapshotView {
   purpose: "backup" | "saved" | "dump";
   sizeBytes: number | null;
   stack: string;
+  oldNode: string;
 }
 
 export interface SourceBody {
@@ -1420,6 +1443,7 @@ export interface StackTransfer {
   selected: Array<string>;
   freezeFault: string;
   frozenSeconds: number;
+  isFrequent: boolean;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
@@ -1495,6 +1519,9 @@ export interface Transfer {
   freezeFault: string;
   frozenSeconds: number;
   killed: Array<string>;
+  isOfOldCopy: boolean;
+  reader: CopyReader | null;
+  longFreeze: LongFreeze | null;
 }
 
 export interface TransferCancelBody {
