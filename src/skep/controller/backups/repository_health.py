@@ -70,8 +70,9 @@ class RepositoryHealth:
         for last in filter(None, (record.last_good or record.lost_backup for record in self.stacks.all())):
             if (last.repository, address_of(last.cluster, node_of(last))) == (repository.name, address):
                 await self.stacks.change(last.stack, lambda now: repository_health.with_loss(now, id, lost))
+        is_gone = bool(lost) or not id  # the job of a dump reads no ID, so `lost` may know none
         for dump in (dump for record in self.stacks.all() for dump in record.newer_dumps):
-            if lost and (dump.repository, address_of(dump.cluster, dump.node_id)) == (repository.name, address):
+            if is_gone and (dump.repository, address_of(dump.cluster, dump.node_id)) == (repository.name, address):
                 await self.stacks.change(dump.stack, partial(without_dump, lost=dump))
         await self.documents.update(
             new.name, new, lambda now: repository_health.with_id(now, address, id, lost, new.checked_s)
