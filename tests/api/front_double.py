@@ -53,7 +53,7 @@ from skep.model.views import (
     StackPlanView,
     UnmanagedStackView,
 )
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
+from skep.model.volume_views import StackBackupAges, VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
 from tests.api.maintenance_double import MaintenanceDouble
@@ -150,6 +150,13 @@ class VolumesDouble:
         return await self.pin(request, node)
 
 
+class BackupAgesDouble:
+    listed: tuple[StackBackupAges, ...] = ()
+
+    async def all(self) -> tuple[StackBackupAges, ...]:
+        return self.listed
+
+
 class _Clusters:
     """The part `clusters`, and when called, the method `status.clusters`."""
 
@@ -211,6 +218,7 @@ class FrontDouble:
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
+        self.backup_ages = BackupAgesDouble()
         self.charts = SimpleNamespace(view=self.view_charts)
         self.urls = SimpleNamespace(probe=self.probe_urls)
         self.histories: tuple[DomainHistoryView, ...] = ()

@@ -1,5 +1,6 @@
 """The list of all data in a real browser."""
 
+import re
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from skep.model.sets import StackTransferKind, StackTransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
+from tests.web.test_details import region
 from tests.web.test_transfers import open_shop
 from tests.web.test_volumes import DATA
 
@@ -40,7 +42,10 @@ def test_a_viewer_sees_which_data_is_backed_up_and_proven(page: Page, site: Site
     page.get_by_role("link", name="Data", exact=True).click()
     expect(page.get_by_role("rowheader")).to_have_text([PATH["Source"], "shop_data"])
     expect(column("Last backup")).to_have_text(["none", "none"])
+    losses = region(page, "A dead host would lose")
+    expect(losses).to_contain_text("all of shop_data (no backup)")
     run("backup")
+    expect(losses).to_contain_text(re.compile(r"uploads \(no backup\), \d+ (s|min) of files"))
     expect(column("Last backup")).to_contain_text(["none", "ago"])
     expect(column("Proof")).to_have_text(["none", "none"])
     run("drill")

@@ -32,6 +32,7 @@ def test_a_stack_and_its_volume_follow_backups_and_drills(page: Page, site: Site
     expect(backups).to_contain_text("Last backupnoneProvennever")
     expect(backups).to_contain_text("drills run every Sunday at 05:00 UTC")
     expect(backups).to_contain_text(start("backup"))
+    expect(region(page, "A dead host would lose")).to_contain_text("of files")
     start("drill")
     expect(backups).to_contain_text("files restored in")
     assert_usable_in_all_looks(page)

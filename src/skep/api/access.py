@@ -69,6 +69,7 @@ VIEWER_ROUTES = (
     "GET /v1/session",
     "GET /v1/leader",
     "GET /v1/status",
+    "GET /v1/status/backup-ages",
     "GET /v1/overview",
     "GET /v1/overview/stream",
     "GET /v1/charts",

@@ -24,7 +24,7 @@ class BackupAge:
 class StackBackupAges:
     """The data that a stack would lose with its hosts: the writes since its `dump` and `files` were saved.
 
-    Each is null if no such volume has a backup. The `unsaved` volumes have none, and would be lost entirely.
+    Each is null if no such volume has a backup. The `unsaved` volumes and paths have none, and would be lost.
     """
 
     stack: str

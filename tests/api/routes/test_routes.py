@@ -447,6 +447,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
             for plan in ("", "/plan")
         ),
         "/v1/status",
+        "/v1/status/backup-ages",
         "/v1/session",
         "/v1/leader",
         "/v1/leader/take",

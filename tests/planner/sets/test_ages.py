@@ -42,8 +42,13 @@ def test_an_age_is_rounded_up(age_s, text) -> None:
     ],
 )
 def test_the_worst_volume_decides_the_age(of_stack, of_volumes, files_age_s, unsaved) -> None:
-    ages = backup_ages("shop", DATA, of_stack | {"data": 900}, of_volumes, NOW_S)
+    ages = backup_ages("shop", DATA, (), of_stack | {"data": 900}, of_volumes, NOW_S)
     assert (ages.dump.age_s, ages.files.age_s, ages.unsaved) == (100, files_age_s, unsaved)
+
+
+def test_a_path_of_a_node_is_lost_and_network_storage_is_not() -> None:
+    outside = (ExcludedMount("/srv", Exclusion.BIND, "db"), ExcludedMount("nfs", Exclusion.DRIVER, "db"))
+    assert backup_ages("shop", Membership((), outside), {"/srv"}, {}, {}, NOW_S).unsaved == ("/srv",)
 
 
 OF_SET = "stack restore shop --from offsite --node NODE --at 5e7"

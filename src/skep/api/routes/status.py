@@ -6,24 +6,26 @@ from fastapi import APIRouter, Response
 
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing, only
-from skep.api.schemas import json_array, response_schema
+from skep.api.schemas import json_array, list_schema, response_schema
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Server
 from skep.model.images import ImageName
 from skep.model.overview import ProblemView
 from skep.model.spec import Kind
 from skep.model.views import Info, KeyView
+from skep.model.volume_views import StackBackupAges
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The server's identity, and a snapshot of all objects and problems."""
+    """The server's identity, and a snapshot of all objects, their problems and the ages of their backups."""
 
     server: Info
     groups: tuple[KeyView, ...]
     workloads: tuple[KeyView, ...]
     stacks: tuple[KeyView, ...]
     problems: tuple[ProblemView, ...]
+    backup_ages: tuple[StackBackupAges, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +36,7 @@ class Image:
 
 
 def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
-    """GET /v1/status."""
+    """The routes below /v1/status."""
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
     @router.get("", response_model=response_schema(Status), operation_id="status")
@@ -42,10 +44,16 @@ def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
         listed = await plane.status.listed(None, fresh)
         groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
         server = response_schema(Info).model_validate(plane.server.info).model_dump_json(by_alias=True).encode()
-        last = b',"problems":%b}' % await json_array(await plane.status.problems())
+        ages = await json_array(await plane.backup_ages.all())
+        last = b',"problems":%b,"backupAges":%b}' % (await json_array(await plane.status.problems()), ages)
         return json_line(
             b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
         )
+
+    @router.get("/backup-ages", response_model=list_schema(StackBackupAges), operation_id="backup_ages")
+    async def backup_ages() -> tuple[StackBackupAges, ...]:
+        """List what each stack would lose with its hosts, as in the status. This asks no engine."""
+        return await plane.backup_ages.all()
 
     return router
 

@@ -1,7 +1,7 @@
 """The commands `status` and `version`."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import skep
 from skep.cli import source_tables, tables
@@ -11,6 +11,7 @@ from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRe
 from skep.cli.output import Table, age, emit, plain, show, soon
 from skep.cli.tables import View
 from skep.installation.selection import site_command
+from skep.model.durations import age_limit_text
 
 DOMAINS_PATH = "/v1/domains"
 UNMANAGED_PATH = "/v1/unmanaged-stacks"
@@ -19,8 +20,9 @@ UNMANAGED_PATH = "/v1/unmanaged-stacks"
 def status(client: Client, form: str) -> None:
     """Show the status of all domains, groups, stacks and workloads.
 
-    The domains come first, with their last outage. Problems follow the table, sorted by who acts next, each with its
-    cause and its next step. Stacks that run without skep come last, each with the command that adopts it.
+    The domains come first, with their last outage. The ages of each stack's backups follow the table: a dead host
+    would lose all newer writes. Problems are sorted by who acts next, each with its cause and its next step.
+    Stacks that run without skep come last, each with the command that adopts it.
 
     With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
 
@@ -104,7 +106,23 @@ def _status_lines(found: View, source: list[str], unmanaged: list[str], wide: bo
         return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems, *unmanaged]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
     members = tables.members(found["groups"])
-    return [*lines, *(["", *show(members)] if wide and members.rows else []), *problems, *unmanaged]
+    losses = _loss_lines(found.get("backupAges", ()))  # an older server sends none
+    return [*lines, *(["", *show(members)] if wide and members.rows else []), *losses, *problems, *unmanaged]
+
+
+def _loss_lines(stacks: Sequence[View]) -> list[str]:
+    lines = ["  " + plain(f"{ages['stack']}: {', '.join(_losses(ages))}") for ages in stacks]
+    return ["", "A dead host would lose:", *lines] if lines else []
+
+
+def _losses(ages: View) -> Iterator[str]:
+    """The data that one stack would lose, the worst first."""
+    for volume in ages["unsaved"]:
+        yield f"all of {volume} (no backup)"
+    for field, data in (("dump", "database writes"), ("files", "files")):
+        if backup := ages[field]:
+            age_s = backup["ageSeconds"]
+            yield f"{'an unknown span' if age_s is None else age_limit_text(age_s)} of {data}"
 
 
 HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}

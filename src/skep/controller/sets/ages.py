@@ -15,6 +15,7 @@ from skep.model.volume_views import StackBackupAges
 from skep.model.volumes import Pin
 from skep.planner.backups.members import members_of
 from skep.planner.sets.ages import backup_ages, saved_times_s
+from skep.planner.sets.gaps import data_on_nodes
 from skep.ports import Clock
 from skep.store.documents import spec_of
 
@@ -31,7 +32,7 @@ class BackupAgeReader:
     clock: Clock
 
     async def all(self) -> tuple[StackBackupAges, ...]:
-        """The ages for each stack that has volumes, in the order of their names."""
+        """The ages for each stack that has data, in the order of their names."""
         by_cluster = await self._workloads_with_mounts()
         if by_cluster and self.observations.is_follower:
             await self.pins.transfers.load()
@@ -65,8 +66,9 @@ class BackupAgeReader:
     ) -> Iterator[StackBackupAges]:
         records = (record for record in self.pins.transfers.all() if record.cluster == cluster)
         of_volumes = {record.volume: record.last_good.created_s for record in records if record.last_good}
+        on_nodes = data_on_nodes(specs, pins)
         for stack in {spec.stack.stack for spec in specs if spec.stack}:
             data = members_of(stack, None, specs, pins)
             of_stack = saved_times_s(self.stacks.of(stack), cluster)
-            if ages := backup_ages(stack, data, of_stack, of_volumes, self.clock.wall_s()):
+            if ages := backup_ages(stack, data, on_nodes, of_stack, of_volumes, self.clock.wall_s()):
                 yield ages

@@ -3,14 +3,14 @@
 An age never flatters. It counts from the start of a backup, and the oldest of several volumes decides.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from skep.model.sets import StackTransferRecord
 from skep.model.volume_views import BackupAge, StackBackupAges
 from skep.planner.backups.clocks import age_s
 from skep.planner.backups.members import Exclusion, Membership
 
-_ONE_COPY_FOR_EACH_REPLICA = (Exclusion.SCATTERED, Exclusion.TEMPLATE)
+_NEVER_SAVED = (Exclusion.BIND, Exclusion.DRIVER, Exclusion.SCATTERED, Exclusion.TEMPLATE)
 
 
 def saved_times_s(record: StackTransferRecord, cluster: str) -> dict[str, float]:
@@ -21,17 +21,22 @@ def saved_times_s(record: StackTransferRecord, cluster: str) -> dict[str, float]
 
 
 def backup_ages(
-    stack: str, data: Membership, of_stack: Mapping[str, float], of_volumes: Mapping[str, float], now_s: float
+    stack: str,
+    data: Membership,
+    on_nodes: Collection[str],
+    of_stack: Mapping[str, float],
+    of_volumes: Mapping[str, float],
+    now_s: float,
 ) -> StackBackupAges | None:
-    """The ages of a stack's backups, or None if it keeps no volume on its hosts.
+    """The ages of a stack's backups, or None if it keeps no data on its hosts.
 
     `of_stack` has its `saved_times_s`, and `of_volumes` the same for the backups of single volumes. A member goes by
-    the former, since the restore of its stack takes it back that far.
+    the former, since the restore of its stack takes it back that far. `on_nodes` comes from `data_on_nodes`.
     """
     members = [member.volume for member in data.members]
     singles = [mount.source for mount in data.outside if mount.reason is Exclusion.OWN_POLICY]
-    scattered = [mount.source for mount in data.outside if mount.reason in _ONE_COPY_FOR_EACH_REPLICA]
-    if not (members or singles or scattered):
+    others = [mount.source for mount in data.outside if mount.reason in _NEVER_SAVED and mount.source in on_nodes]
+    if not (members or singles or others):
         return None
     times_s = {volume: of_volumes[volume] for volume in (*members, *singles) if volume in of_volumes}
     times_s |= {volume: of_stack[volume] for volume in members if volume in of_stack}
@@ -40,7 +45,7 @@ def backup_ages(
         stack,
         dump=_oldest([time_s for volume, time_s in times_s.items() if volume in dumped], now_s),
         files=_oldest([time_s for volume, time_s in times_s.items() if volume not in dumped], now_s),
-        unsaved=tuple(sorted({*members, *singles, *scattered}.difference(times_s))),
+        unsaved=tuple(sorted({*members, *singles, *others}.difference(times_s))),
     )
 
 

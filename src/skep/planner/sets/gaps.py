@@ -100,13 +100,27 @@ def _mounts(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     for workload in contents.workloads:
         for mount in workload.mounts:
             name = mount.source
-            if mount.type == "bind" and not (NO_DATA.fullmatch(name) or _OF_HOST.fullmatch(name)):
+            if _is_path_with_data(mount):
                 advice = "turn it into a volume or a config"
                 yield Gap(GapKind.BIND_MOUNT, name, "skep saves no path of a node", advice), workload.name
             elif name in covered and name not in contents.backed_up:
                 yield Gap(GapKind.VOLUME, name, "it has no backup yet", "back it up"), workload.name
             elif name not in covered and _is_lost_with_node(mount, contents.pins.get(name)):
                 yield _uncovered(mount, unsuited(mount) or reasons.get(name)), workload.name
+
+
+def data_on_nodes(workloads: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> set[str]:
+    """The volumes and paths of these workloads that would be lost with their nodes, unless they have a backup."""
+    mounts = (mount for workload in workloads for mount in workload.mounts)
+    return {
+        mount.source
+        for mount in mounts
+        if _is_path_with_data(mount) or _is_lost_with_node(mount, pins.get(mount.source))
+    }
+
+
+def _is_path_with_data(mount: Mount) -> bool:
+    return mount.type == "bind" and not (NO_DATA.fullmatch(mount.source) or _OF_HOST.fullmatch(mount.source))
 
 
 def _is_lost_with_node(mount: Mount, pin: Pin | None) -> bool:

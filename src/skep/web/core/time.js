@@ -13,6 +13,13 @@ export function now() {
   return Date.now() / 1000 + clockOffset;
 }
 
+/** Like `elapsed`, but rounded up as in `skep status`. @param {number} seconds */
+function elapsedAtMost(seconds) {
+  if (seconds < 60) return `${Math.max(0, Math.ceil(seconds))} s`;
+  if (seconds < 2 * 3600) return `${Math.ceil(seconds / 60)} min`;
+  return seconds < 48 * 3600 ? `${Math.ceil(seconds / 3600)} h` : `${Math.ceil(seconds / 86400)} d`;
+}
+
 /** `45 s`, `12 min`, `3 h` or `2 d`. @param {number} seconds */
 export function elapsed(seconds) {
   if (seconds < 100) return `${Math.max(0, Math.floor(seconds))} s`;
@@ -63,6 +70,11 @@ export function since(at, suffix = "") {
   return h("time", { "data-since": at, title: timestamp(at) }, elapsed(now() - at), suffix);
 }
 
+/** Like `since`, but a backup never looks newer than it is. @param {number} at @param {string} suffix */
+export function backupAge(at, suffix) {
+  return h("time", { "data-since": at, "data-round": "up", title: timestamp(at) }, elapsedAtMost(now() - at), suffix);
+}
+
 /** The time that remains: `in 1:18`, `at 14:05` from an hour on, or `in 3 d` from a day on. @param {number} at */
 export function countdown(at) {
   return h("time", { class: "countdown", "data-until": at, title: timestamp(at) }, remaining(at));
@@ -77,7 +89,8 @@ function updateTimes() {
   if (document.hidden) return;
   for (const element of document.querySelectorAll("time[data-since], time[data-until]")) {
     const { dataset, firstChild } = /** @type {HTMLElement} */ (element);
-    const text = dataset.since ? elapsed(now() - Number(dataset.since)) : remaining(Number(dataset.until));
+    const age = dataset.round ? elapsedAtMost : elapsed;
+    const text = dataset.since ? age(now() - Number(dataset.since)) : remaining(Number(dataset.until));
     if (firstChild && firstChild.nodeValue !== text) firstChild.nodeValue = text;
   }
 }

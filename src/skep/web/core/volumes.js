@@ -6,7 +6,7 @@ import { message } from "./messages.js";
 import { link } from "./parts.js";
 import { href } from "./router.js";
 import { store } from "./store.js";
-import { since } from "./time.js";
+import { backupAge } from "./time.js";
 
 /** @import { StackTransfer, Transfer, VolumeView } from "./schema.js" */
 
@@ -64,7 +64,7 @@ export function nodeLink({ node, nodeId }) {
 
 /** `backed up 3 h ago`. @param {VolumeView} volume */
 export function lastBackup({ backupSeconds }) {
-  return backupSeconds ? ["backed up ", since(backupSeconds, " ago")] : "no backup";
+  return backupSeconds ? ["backed up ", backupAge(backupSeconds, " ago")] : "no backup";
 }
 
 /** The start of a snapshot's ID, as restic shows it. @param {string} id */

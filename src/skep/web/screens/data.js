@@ -6,10 +6,11 @@ import { message } from "../core/messages.js";
 import { link } from "../core/parts.js";
 import { setBreadcrumbs } from "../core/router.js";
 import { store } from "../core/store.js";
-import { since } from "../core/time.js";
+import { backupAge } from "../core/time.js";
 import { activity, dataProblems, nodeLink, volumeAddress, volumeBadge } from "../core/volumes.js";
 import { Resource } from "./details/description.js";
 import { Table } from "./details/lists.js";
+import { agesResource, allLosses } from "./details/losses.js";
 import { proofText } from "./details/stack-backups.js";
 
 /** @import { Gap, VolumeListView, VolumeView } from "../core/schema.js" */
@@ -56,6 +57,13 @@ export function render(_argument, signal) {
   /** @type {Resource<VolumeListView>} */
   const list = new Resource("/v1/volumes", draw, signal, ({ errors }) => errors.length > 0);
   list.pauseMs = PAUSE_MS;
+  const ages = agesResource(draw, () => list.refresh(), signal);
+  ages.pauseMs = PAUSE_MS;
+
+  function refresh() {
+    list.refresh();
+    ages.refresh();
+  }
 
   function draw() {
     const rows = list.value && rowsOf(list.value);
@@ -64,6 +72,7 @@ export function render(_argument, signal) {
       element,
       h("div", { class: "screen-header" }, h("h1", null, "Data")),
       errors.map((error) => h("p", { class: "fault" }, `This list may be incomplete or old: ${error}`)),
+      allLosses(ages.value),
       h("div", { key: "list", class: "detail-main" }, rows && table.draw(rows, tally(rows))),
       h(
         "p",
@@ -76,11 +85,11 @@ export function render(_argument, signal) {
   }
 
   store.subscribe((change) => {
-    if (change.all || change.events.length || change.problems.size) list.refresh();
+    if (change.all || change.events.length || change.problems.size) refresh();
     if (change.all || change.problems.size) draw();
   }, signal);
   setBreadcrumbs([{ label: "Data" }]);
-  list.refresh();
+  refresh();
   draw();
   return element;
 }
@@ -119,7 +128,7 @@ function place(volume) {
 
 /** @param {Row} row */
 function backupCell({ volume }) {
-  if (volume?.backupSeconds) return since(volume.backupSeconds, " ago");
+  if (volume?.backupSeconds) return backupAge(volume.backupSeconds, " ago");
   return h("span", { class: "badge needs-you" }, volume?.isBackupLost ? "lost" : "none");
 }
 

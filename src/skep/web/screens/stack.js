@@ -11,6 +11,7 @@ import { commitCode, commitLink, hasSource, syncBadge } from "../core/source.js"
 import { store } from "../core/store.js";
 import { Description, Resource } from "./details/description.js";
 import { Pager, portList, properties, section, Table } from "./details/lists.js";
+import { agesResource, stackLosses } from "./details/losses.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { stackBackups } from "./details/stack-backups.js";
@@ -64,6 +65,7 @@ export function render(name, signal) {
   description.perRollout.push(published);
   /** @type {Resource<SourceView>} */
   const source = new Resource("/v1/source", screen.redraw, signal, ({ state }) => state === "syncing");
+  const ages = agesResource(screen.redraw, () => description.refresh(true), signal);
   const table = new Table(SERVICES, screen.redraw);
   const pagers = {
     volumes: new Pager(screen.redraw),
@@ -83,6 +85,7 @@ export function render(name, signal) {
     refresh() {
       description.refresh(true); // A new stack reaches the overview later, so only the server knows whether it exists.
       if (hasSource() || source.value) source.refresh();
+      ages.refresh();
     },
     content(events) {
       const { value: view, notFound, error } = description.status;
@@ -101,6 +104,7 @@ export function render(name, signal) {
         main: table.draw(rows),
         side: [
           sourceSection(name, source.value),
+          stackLosses(name, ages.value),
           stackBackups(member, member?.policy),
           volumeList(view?.volumes, pagers.volumes),
           portList(ports(published.value ?? []), pagers.ports),

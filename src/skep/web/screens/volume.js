@@ -8,7 +8,7 @@ import { emptyState, link } from "../core/parts.js";
 import { onQueryChange, setBreadcrumbs } from "../core/router.js";
 import { runBadge } from "../core/runs.js";
 import { store } from "../core/store.js";
-import { duration, since, timestamp } from "../core/time.js";
+import { backupAge, duration, since, timestamp } from "../core/time.js";
 import {
   activity,
   dataProblems,
@@ -208,7 +208,7 @@ function status(volume, last, faults) {
   const isInSet = Boolean(stack) && volume.backupSeconds > (last && !last.stack ? last.endedSeconds : 0);
   const isReady = isInSet || (last?.state === "succeeded" && !last.stack);
   const alone = last && !last.stack ? outcome(last) : "This volume has no backup";
-  const summary = isInSet ? [`Backed up with stack ${stack} `, since(volume.backupSeconds, " ago")] : alone;
+  const summary = isInSet ? [`Backed up with stack ${stack} `, backupAge(volume.backupSeconds, " ago")] : alone;
   return statusPanel({ ...panel, problems, summary, isReady, sign: !isReady && icon("unknown"), details: notes });
 }
 

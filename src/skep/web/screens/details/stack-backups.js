@@ -1,7 +1,7 @@
 // The last set of a stack, its last proof and its running transfer.
 
 import { h } from "../../core/dom.js";
-import { duration, since } from "../../core/time.js";
+import { backupAge, duration, since } from "../../core/time.js";
 import { activity, shortId, transferProgress } from "../../core/volumes.js";
 import { properties, section } from "./lists.js";
 
@@ -20,7 +20,7 @@ export function stackBackups(volume, policy) {
     null,
     properties({
       Running: transfer && [h("b", null, activity(transfer)), transferProgress(transfer)],
-      "Last backup": setId ? [h("code", null, shortId(setId)), " · ", since(setSeconds, " ago")] : "none",
+      "Last backup": setId ? [h("code", null, shortId(setId)), " · ", backupAge(setSeconds, " ago")] : "none",
       "Last drill": drillError && h("span", { class: "badge needs-you" }, "failed"),
       [proof === "files restored" ? "Drill passed" : "Proven"]: proofText(volume.stackBackups),
       Policy: policy,

@@ -1,0 +1,57 @@
+// What a dead host would lose now: the writes since each stack's last backups.
+
+import { h } from "../../core/dom.js";
+import { link } from "../../core/parts.js";
+import { backupAge } from "../../core/time.js";
+import { Resource } from "./description.js";
+import { section } from "./lists.js";
+
+/** @import { BackupAge, StackBackupAges } from "../../core/schema.js" */
+
+const TITLE = "A dead host would lose";
+
+/**
+ * The ages of all stacks' backups. Frequent backups write no events, so they are loaded on a timer.
+ * @param {() => void} onLoad
+ * @param {() => void} onBackup Called after a new backup.
+ * @param {AbortSignal} signal
+ */
+export function agesResource(onLoad, onBackup, signal) {
+  let known = "";
+  const compare = () => {
+    const times = (ages.value ?? []).map(({ dump, files }) => [dump?.timeSeconds, files?.timeSeconds]).join();
+    if (known && times !== known) onBackup();
+    known = times;
+    onLoad();
+  };
+  /** @type {Resource<StackBackupAges[]>} */
+  const ages = new Resource("/v1/status/backup-ages", compare, signal, (stacks) => stacks.length > 0);
+  return ages;
+}
+
+/** The section with a line for each stack. @param {StackBackupAges[]} [stacks] */
+export function allLosses(stacks = []) {
+  const lines = stacks.map((ages) => h("p", { key: ages.stack }, link("stack", ages.stack), ": ", losses(ages)));
+  return stacks.length > 0 && section(TITLE, null, lines);
+}
+
+/** The section of one stack. @param {string} name @param {StackBackupAges[]} [stacks] */
+export function stackLosses(name, stacks = []) {
+  const ages = stacks.find(({ stack }) => stack === name);
+  return ages ? section(TITLE, null, h("p", null, losses(ages))) : null;
+}
+
+/** @param {StackBackupAges} ages */
+function losses({ unsaved, dump, files }) {
+  const parts = [
+    ...unsaved.map((volume) => h("b", null, `all of ${volume} (no backup)`)),
+    dump && writesSince(dump, "database writes"),
+    files && writesSince(files, "files"),
+  ];
+  return parts.filter(Boolean).map((part, index) => [index > 0 && ", ", part]);
+}
+
+/** @param {BackupAge} backup @param {string} data */
+function writesSince({ timeSeconds, ageSeconds }, data) {
+  return ageSeconds === null ? `an unknown span of ${data}` : backupAge(timeSeconds, ` of ${data}`);
+}
