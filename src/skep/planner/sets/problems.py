@@ -154,6 +154,9 @@ def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolic
     if policy:
         error = _last_error(record, BACKUP)
         view = replace(view, repository=policy.to, policy=policy_text(policy, now_s), backup_error=error)
+    for dump in record.newer_dumps:
+        if (dump.cluster, dump.volume) == (view.cluster, view.name):
+            return replace(view, backup_s=max(view.backup_s, dump.set_s), is_backup_lost=False)
     last = record.last_good or record.lost_backup
     part = next((part for part in last.parts if part.volume == view.name), None) if last else None
     if last is None or part is None or last.cluster != view.cluster:

@@ -14,7 +14,7 @@ from skep.model.restic import Listing, Snapshot
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.transfers import TransferState
 from skep.planner.backups.clocks import is_future
-from skep.planner.backups.retention import covered_by
+from skep.planner.backups.retention import MANUAL_S, covered_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +70,7 @@ def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> lis
     kept_parts = {part.snapshot for backup in readable if backup.id in kept for part in backup.parts}
     kept_parts |= _newest_dumps(listing.dumps, sets, now_s)
     kept_parts |= _covered_dumps(frequent_dumps, sets, rules, now_s)
+    kept_parts.update(_dumps_to_load(listing.dumps, rules, now_s))
     # All snapshots of these sets stay, because no readable seal says which of them count.
     unsettled = {*rules.spared, *sealed} - {backup.id for backup in readable}
     unsettled |= kept & {backup.id for backup in readable if backup.missing}  # another pass may be all that is left
@@ -102,6 +103,19 @@ def frequent_among(listing: Listing, ids: Sequence[str]) -> list[str]:
     snapshots = {part.id for part in listing.snapshots if part.part_of in names}
     snapshots.update(seal for backup in backups for seal in backup.seals)
     return [id for id in ids if id in snapshots]
+
+
+def _dumps_to_load(dumps: Sequence[BackupSet], rules: Retention, now_s: float) -> Iterator[str]:
+    """The snapshots of the last dumps before each recent restore of an older set.
+
+    After the loss of a node, only they have the newest rows: a set that follows the restore has the older data again.
+    """
+    own = [backup for backup in dumps if (backup.cluster, backup.stack) == (rules.cluster, rules.stack)]
+    for restore in rules.transfers:
+        if restore.kind is StackTransferKind.RESTORE and now_s - restore.created_s < MANUAL_S:
+            skipped = (backup for backup in own if restore.set_s < backup.time_s <= restore.created_s)
+            last_by_volume = {part.volume: part.snapshot for backup in skipped for part in backup.parts}
+            yield from last_by_volume.values()
 
 
 def _unsealed(parts: Mapping[str, Snapshot], rules: Retention) -> Iterator[BackupSet]:
