@@ -361,6 +361,7 @@ class TransferItem:
     is_frozen: a backup freezes its writers for a moment if they change it, and does not stop them.
     is_staged: the present attempt of that backup has staged a copy of it.
     is_running: a backup copies it while its writers run.
+    uploaded_bytes: what the finished passes of a backup have added to the repository, drafts included.
 
     The other fields are for the volumes of a stack:
 
@@ -403,6 +404,7 @@ class TransferItem:
     next_image: str = ""
     is_frozen: bool = False
     is_staged: bool = False
+    uploaded_bytes: int = 0
 
     @property
     def is_stopped(self) -> bool:

@@ -809,6 +809,8 @@ def _after_snapshot(stored: StoredTransfer, job: StoredJob, snapshot: Snapshot) 
     stored = _with_item(
         stored, volume, snapshot=snapshot.id, snapshot_s=snapshot.time_s, size_bytes=snapshot.size_bytes
     )
+    earlier_bytes = next(item.uploaded_bytes for item in stored.items if item.volume == volume)
+    stored = _with_item(stored, volume, uploaded_bytes=earlier_bytes + snapshot.added_bytes)
     return _with_view(stored, size_bytes=sum(item.size_bytes or 0 for item in stored.items))
 
 
