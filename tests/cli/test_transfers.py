@@ -102,7 +102,7 @@ def test_a_wait_fails_unless_it_has_seen_a_success(shell: Shell, front: FrontDou
     ("ended", "end"),
     [
         (BACKED_UP, "To restore it, run: skep volume restore shop_data --at 4bba301e --from offsite"),
-        (RESTORED, "skep volume rm shop_data --node worker-1 --yes"),
+        (RESTORED, "skep volume backup shop_data --node worker-1 --wait"),
         (replace(RESTORED, target_id="n1", saved_snapshot=SAVED), "restore shop_data --at 77c0ffee --from offsite"),
         (replace(RESTORED, as_name="before"), "To use it, mount volume before in a service."),
     ],

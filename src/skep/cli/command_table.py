@@ -468,12 +468,13 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     )
     at = _at_option("snapshot")
     node = _node_option("Restore on this node.")
+    old_node = _node_option("Save the old copy there. On plain Engines, choose the engine.")
     as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new volume.")
     transfer = argument("transfer_id", metavar="[ID]", convert=given_name, required=False)
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     return (
-        Command("volume backup", "backups:backup", [volume, to, during, *changes]),
+        Command("volume backup", "backups:backup", [volume, to, during, old_node, *changes]),
         Command("volume history", "backups:history", [volume, source, NODE_CLUSTER, OUTPUT]),
         Command(
             "volume restore", "backups:restore", [volume, at, node, as_name, source, *REPLACES, IGNORE_SPACE, *changes]

@@ -78,10 +78,24 @@ def _notes(volume: View, names_cluster: bool) -> Iterator[str]:
     if transfer and not (transfer.get("stack") and volume.get("stackBackups")):  # else the stack's notes have it
         yield f"a {transfer['kind']}{_destination(transfer)} is running: {progress_text(transfer)}"
     for copy in volume.get("oldCopies", ()):
-        what = "an old copy" if copy["isWhole"] else "an incomplete copy"
-        command = removal_command(volume["name"], copy["node"], volume["cluster"] if names_cluster else "")
-        caution = " It may have writes that no backup has." if copy["isWhole"] else ""
-        yield f"{what} is on node {copy['node']}.{caution} To delete it, run: {command}"
+        yield _old_copy_note(volume["name"], copy, volume["cluster"] if names_cluster else "")
+
+
+def _old_copy_note(volume: str, copy: View, cluster: str) -> str:
+    node = copy["node"]
+    deletion = f"To delete it, run: {removal_command(volume, node, cluster)}"
+    if not copy["isWhole"]:
+        return f"an incomplete copy is on node {node}. {deletion}"
+    if copy.get("snapshot"):
+        return f"an old copy is on node {node}. It was saved as snapshot {short_id(copy['snapshot'])}. {deletion}"
+    way = f"To save it, run: {saving_command(volume, node, cluster)}" if copy.get("isUnsaved") else deletion
+    return f"an old copy is on node {node}. It may have writes that no backup has. {way}"
+
+
+def saving_command(volume: str, node: str, cluster: str) -> str:
+    """The command that saves an old copy. `cluster` may be empty."""
+    cluster_option = f" --cluster {cluster}" if cluster else ""
+    return f"skep volume backup {volume} --node {node}{cluster_option} --wait"
 
 
 def removal_command(volume: str, node: str, cluster: str) -> str:
@@ -116,24 +130,27 @@ def progress_text(transfer: View) -> str:
 
 def snapshots(found: Sequence[View], transfers: Sequence[View]) -> Table:
     """A line for each snapshot. One that a move has saved holds an old copy, whose data is older than its time."""
-    old = {
-        move["savedSnapshot"]: f"the old copy on node {move['target']}, "
-        for move in transfers
-        if move["kind"] == "move"
-    }
+    old = {move["savedSnapshot"]: move["target"] for move in transfers if move["kind"] == "move"}
     rows = tuple(
         (
             short_id(snapshot["id"]),
             moment(snapshot["timeSeconds"]),
             _size(snapshot["sizeBytes"]),
             snapshot["repository"],
-            f"{old.get(snapshot['id'], '')}saved before the data was replaced"
-            if snapshot["purpose"] == "saved"
-            else _set_of(snapshot),
+            _saved_text(snapshot, old) if snapshot["purpose"] == "saved" else _set_of(snapshot),
         )
         for snapshot in found
     )
     return Table(("SNAPSHOT", "TIME", "SIZE", "REPOSITORY", "DETAIL"), rows)
+
+
+def _saved_text(snapshot: View, moved_to: Mapping[str, str]) -> str:
+    """Describe saved data. `moved_to` has the target of each move, by the snapshot of the copy that it replaced."""
+    if node := snapshot.get("oldNode"):
+        return f"the old copy on node {node}"
+    if node := moved_to.get(snapshot["id"]):
+        return f"the old copy on node {node}, saved before the data was replaced"
+    return "saved before the data was replaced"
 
 
 def sets(found: Sequence[View]) -> Table:
@@ -181,7 +198,7 @@ def _route(transfer: View) -> str:
     if transfer.get("stack"):
         return f"a step in the {transfer['kind']} of stack {transfer['stack']}"
     if transfer["kind"] == "backup":
-        return ""
+        return f"of the old copy on node {transfer['source']}" if transfer.get("isOfOldCopy") else ""
     source = f"from node {transfer['source']}" if transfer["kind"] == "move" else ""
     return source + _destination(transfer)
 

@@ -45,15 +45,17 @@ class BackupBody(_TransferBody):
 
     cluster: the volume's cluster; defaults to searching all. repository: defaults to that of the volume's policy, or
     else the only one. during: whether the volume's writers are stopped or running; defaults to the policy's `while`.
+    node: save the old copy on this node instead. On plain Engines, it chooses the engine.
     why: a reason, shown in the history and in events.
     """
 
     kind = TransferKind.BACKUP
 
     during: While | None = None
+    node: Name | None = None
 
     def to_request(self, volume: str, request: Request) -> TransferRequest:
-        return replace(super().to_request(volume, request), during=self.during)
+        return replace(super().to_request(volume, request), during=self.during, node=self.node or "")
 
 
 class RestoreBody(_TransferBody):

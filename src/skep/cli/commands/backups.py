@@ -8,23 +8,31 @@ from skep.cli.api_requests import quoted, volume_path
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush, moment, plain, remark_lines, show_whole
+from skep.cli.saved_copies import opening_lines
 from skep.cli.transfer_requests import ASK_S, TransferRequests
-from skep.cli.volume_tables import View, removal_command, short_id
+from skep.cli.volume_tables import View, removal_command, saving_command, short_id
 from skep.model.sizes import size_text
 
 
-def backup(client: Client, name: str, during: str | None, **options: Any) -> None:
+def backup(client: Client, name: str, during: str | None, node: str | None, **options: Any) -> None:
     """Back a volume up now.
 
     skep copies the data while its services run, and then the changes. For those, `--while frozen` freezes the writers
     for a moment, and `--while stopped` stops them. With `--while running`, changing files may not fit together.
 
+    With --node, saves the old copy on a node that has returned after a restore, and prints how to open it beside the
+    live one. That snapshot is restored only by its ID, and stays until you delete it with restic.
+
     \b
     Examples:
       skep volume backup shop_data --wait
       skep volume backup shop_data --to offsite --dry-run
+      skep volume backup shop_data --node worker-2 --wait
     """
-    _transfer(client, name, "backup", {"during": during}, **options)
+    fields = {"during": during}
+    if node:  # an older server would refuse the field
+        fields["node"] = node
+    _transfer(client, name, "backup", fields, **options)
 
 
 def restore(
@@ -156,6 +164,9 @@ class _Requests(TransferRequests):
         snapshot = f"snapshot {short_id(ended['snapshot'])}"
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
+            if ended.get("isOfOldCopy"):
+                copy = f"The old copy of volume {volume} on node {ended['source']}"
+                return f"{copy} is saved to {ended['repository']}, as {snapshot}{size}."
             return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
         if ended["kind"] == "restore":
             name = f" as {ended['asName']}" if ended["asName"] else ""
@@ -169,6 +180,9 @@ class _Requests(TransferRequests):
             written = {"volume": ended["asName"] or ended["volume"]}
             return self.command("restore", written, "--at", short_id(snapshot), "--from", ended["repository"])
 
+        if ended.get("isOfOldCopy"):
+            yield from opening_lines(ended, self.cluster)
+            return
         if ended["kind"] == "backup":
             yield f"To restore it, run: {restoring(ended['snapshot'])}"
             return
@@ -178,10 +192,13 @@ class _Requests(TransferRequests):
             yield f"To use it, mount volume {ended['asName']} in a service."
         elif ended["sourceId"] not in ("", ended["targetId"]) and not _is_rebuilt(ended):
             for volume in ended["volumes"] or [ended["volume"]]:
-                command = removal_command(volume, ended["source"], self.cluster)
-                stays = "stays" if ended["kind"] == "move" else "may still be"
                 place = f"on node {ended['source']}, unless a group removes it"
-                yield f"The old copy {stays} {place}. To delete it, run: {command}"
+                if ended["kind"] == "move":
+                    command = removal_command(volume, ended["source"], self.cluster)
+                    yield f"The old copy stays {place}. To delete it, run: {command}"
+                else:
+                    command = saving_command(volume, ended["source"], self.cluster)
+                    yield f"The old copy may still be {place}. To save its newer writes, run: {command}"
 
 
 def _is_rebuilt(ended: View) -> bool:

@@ -34,7 +34,15 @@ from skep.model.service_stop import is_stopped
 from skep.model.service_update import has_completed
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
-from skep.model.transfers import Dependant, StoredTransfer, StoredTransfers, TransferKind, TransferRequest, TransferStep
+from skep.model.transfers import (
+    Dependant,
+    StoredTransfer,
+    StoredTransfers,
+    Transfer,
+    TransferKind,
+    TransferRequest,
+    TransferStep,
+)
 from skep.model.volumes import local_volumes, volumes_on
 from skep.planner.backups import dependency_order, plans
 from skep.planner.backups.observation import TransferObservation, VolumeUser, guarded_volumes, watched_nodes, will_start
@@ -193,6 +201,8 @@ class ClusterVolumes:
         The workloads are read before the cluster. Once one has taken notice of the stop, the cluster therefore shows
         all that it did, and no start of it can be missed.
         """
+        if stored.transfer.is_of_old_copy:
+            return TransferObservation([*map(VolumeUser, await self._old_copy_users(stored.transfer))])
         if stored.transfer.stack and stored.transfer.step in _BEFORE_STOP:
             stored = replace(stored, dependants=await self._dependants(stored) if will_start(stored) else ())
         declared = await self._declared(stored)
@@ -204,6 +214,24 @@ class ClusterVolumes:
         users |= {user.name: user for user in observed.users}
         users |= {run.name: run for run in self._runs(stored, declared)}
         return replace(observed, users=tuple(users.values()), dependants=stored.dependants)
+
+    async def _old_copy_users(self, transfer: Transfer) -> set[str]:
+        """The containers that run on an old copy. If its node's engine cannot tell, the services with a task there."""
+        volume = transfer.volume
+        data = await self.read(transfer.cluster, [volume])
+        node = data.node(transfer.source_id)
+        if node and (running := await self._running_on(transfer.cluster, node)) is not None:
+            return {f"container {container.name}" for container in _mounting_containers(running, [volume])}
+        tasks = ((service, task) for service in data.users(volume) for task in unended(service, data.tasks_of(service)))
+        return {service.name for service, task in tasks if task.node_id == transfer.source_id}
+
+    async def _running_on(self, cluster: str, node: Node) -> list[Container] | None:
+        """The node's containers that have a process, or None if its engine is unknown or does not respond."""
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(LOOK_S):
+                if engine := await self.engine_of(cluster, node):
+                    return [container for container in await engine.containers({}) if container.state not in _ENDED]
+        return None
 
     async def _dependants(self, stored: StoredTransfer) -> tuple[Dependant, ...]:
         """The workloads that depend on the volumes' users. A user may belong to another stack, which counts too."""
@@ -322,23 +350,20 @@ class ClusterVolumes:
         """
         if TransferStep.STOP not in stored.steps:
             return []
-        found: list[Container] = []
+        running: list[Container] = []
         for node in nodes:
-            with suppress(SkepError, TimeoutError):
-                async with asyncio.timeout(LOOK_S):
-                    if engine := await self.engine_of(stored.transfer.cluster, node):
-                        found += _mounting_containers(await engine.containers({}), stored)
+            running += await self._running_on(stored.transfer.cluster, node) or ()
         return [
             VolumeUser(f"container {container.name}", is_managed=False, is_active=True)
-            for container in found
-            if TASK_LABEL not in container.labels and container.state not in _ENDED
+            for container in _mounting_containers(running, guarded_volumes(stored))
+            if TASK_LABEL not in container.labels
         ]
 
     async def _on_engine(self, stored: StoredTransfer, declared: Mapping[str, _Declared]) -> TransferObservation:
         """Observe a transfer's volume on its plain Engine."""
         [source] = watched_nodes(stored)
         containers = _mounting_containers(
-            await self.static.engine(stored.transfer.cluster, source).containers({}), stored
+            await self.static.engine(stored.transfer.cluster, source).containers({}), guarded_volumes(stored)
         )
         users = {name: workload.user for name, workload in declared.items()}
         container_ids = set()
@@ -396,10 +421,9 @@ def _unconstrained(data: SwarmData, volumes: Sequence[str]) -> list[Service]:
     return [service for service in services if not would_rerun(data, service, volumes)]
 
 
-def _mounting_containers(containers: Sequence[Container], stored: StoredTransfer) -> list[Container]:
-    """The containers that mount a volume whose users matter now, apart from skep's own restic jobs."""
-    guarded = guarded_volumes(stored)
-    users = (container for container in containers if any(volume.name in guarded for volume in container.volumes))
+def _mounting_containers(containers: Sequence[Container], volumes: Collection[str]) -> list[Container]:
+    """The containers that mount any of these volumes, apart from skep's own restic jobs."""
+    users = (container for container in containers if any(volume.name in volumes for volume in container.volumes))
     return [container for container in users if HELPER_LABEL not in container.labels]
 
 

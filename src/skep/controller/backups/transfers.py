@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
@@ -28,10 +29,10 @@ from skep.model.transfers import (
     VolumeHistoryView,
 )
 from skep.model.volumes import is_local
-from skep.planner.backups import database_files, plans, steps
+from skep.planner.backups import database_files, old_copies, plans, safeguards, steps
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
-from skep.planner.backups.records import with_transfer
+from skep.planner.backups.records import old_copies_by_node, with_present_id, with_transfer
 from skep.planner.backups.reports import end_event, start_event, subject_of
 from skep.planner.volumes.pins import linked
 from skep.ports import Clock
@@ -43,10 +44,13 @@ _Listings = dict[str, Listing | JobFailure]
 class Transfers:
     """Plans, starts, cancels and reads the transfers of single volumes.
 
-    In each method, an empty `cluster` stands for the one that has the volume.
+    In each method, an empty `cluster` stands for the one that has the volume. `shell_image` opens a saved copy.
     """
 
-    def __init__(self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, event_log: EventLog, clock: Clock) -> None:
+    def __init__(
+        self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, event_log: EventLog, clock: Clock, shell_image: str
+    ) -> None:
+        self._shell_image = shell_image
         self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._event_log = event_log
@@ -87,6 +91,9 @@ class Transfers:
         self, request: TransferRequest, cluster: str, *, probe: bool = True
     ) -> tuple[StoredTransfer, TransferPlanView]:
         """Build the transfer of a request and its plan, or raise RefusedError. This stores nothing."""
+        names_source = request.kind is TransferKind.BACKUP and bool(request.node)
+        if names_source and await self._cluster_volumes.engine_volumes(cluster) is None:
+            return await self._prepare_old_copy(request, cluster)
         route = await self._cluster_volumes.route(request, cluster)
         policy = await self._policy(cluster, request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
@@ -98,12 +105,7 @@ class Transfers:
             raise RefusedError(plans.busy_refusal(active))
         observed = await self._cluster_volumes.observe(stored)
         refusals = [*route.refusals, *plans.refusals(stored, observed, records, self._jobs.repositories[repository])]
-        if route.on_swarm and (fault := await self._jobs.access_fault(cluster, repository)):
-            refusals.append(fault)
-        if request.kind is not TransferKind.RESTORE and self._jobs.pause.is_on:
-            refusals.append(self._jobs.pause.refusal())
-        if refusals:
-            raise RefusedError("\n".join(refusals))
+        await self._require_possible(stored, refusals)
         stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
         stored = plans.with_constraints_first(stored, observed)
         if request.kind is TransferKind.RESTORE:
@@ -115,6 +117,39 @@ class Transfers:
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])
+
+    async def _prepare_old_copy(
+        self, request: TransferRequest, cluster: str
+    ) -> tuple[StoredTransfer, TransferPlanView]:
+        """Like `_prepare`, for the backup of the old copy on the request's node."""
+        volume = request.volume
+        if request.during:
+            raise RefusedError("no service uses an old copy, so its backup takes no --while")
+        await self._cluster_volumes.marks.recall(cluster)
+        survey, node = await self._cluster_volumes.survey(cluster, request.node)
+        assert node is not None
+        known = old_copies_by_node(self.records.document(cluster, volume), survey.data.nodes).get(node.id)
+        seen = await self._cluster_volumes.pins.look_for(cluster, volume, [node])
+        item = old_copies.item_of(survey, volume, node, known, seen)
+        repository = plans.repository_for(request, await self._policy(cluster, volume), self._jobs.repositories)
+        bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
+        stored = old_copies.new_transfer(bare, item, old_copies.reader_of(item, survey.specs, self._shell_image))
+        if active := self.records.rival(cluster, [volume]):
+            raise RefusedError(plans.busy_refusal(active))
+        in_use = safeguards.old_copy_in_use(stored, await self._cluster_volumes.observe(stored))
+        await self._require_possible(stored, [in_use] if in_use else [])
+        return stored, old_copies.plan_view(stored.transfer)
+
+    async def _require_possible(self, stored: StoredTransfer, known: Sequence[str]) -> None:
+        """Raise RefusedError with the `known` refusals and those of the transfer's repository, if there are any."""
+        transfer = stored.transfer
+        refusals = [*known]
+        if stored.on_swarm and (fault := await self._jobs.access_fault(transfer.cluster, transfer.repository)):
+            refusals.append(fault)
+        if transfer.kind is not TransferKind.RESTORE and self._jobs.pause.is_on:
+            refusals.append(self._jobs.pause.refusal())
+        if refusals:
+            raise RefusedError("\n".join(refusals))
 
     async def _probe_restore(
         self, stored: StoredTransfer, request: TransferRequest, observed: TransferObservation
@@ -198,6 +233,8 @@ class Transfers:
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --yes")
             async with self._cluster_volumes.pins.lock(cluster):
                 await self.records.free_volumes(cluster, _volumes_of(stored.transfer), f"a {request.kind}")
+                if stored.transfer.is_of_old_copy:
+                    await self._follow_rejoin(stored.transfer)
                 return await self._add(request, stored)
         except (RefusedError, NotFoundError) as error:
             if not request.due_s:
@@ -208,6 +245,12 @@ class Transfers:
                 await self.records.change(cluster, request.volume, lambda now: replace(now, excused_s=request.due_s))
                 return await self._record(request, cluster, TransferState.SKIPPED, "its service waited for a restore")
             return await self._record(request, cluster, TransferState.FAILED, "; ".join(str(error).splitlines()))
+
+    async def _follow_rejoin(self, transfer: Transfer) -> None:
+        """Record an old copy under the ID by which its backup knows the node."""
+        nodes = await (await self._cluster_volumes.clusters.manager(transfer.cluster)).nodes()
+        followed = partial(with_present_id, nodes=nodes, node_id=transfer.source_id)
+        await self.records.change(transfer.cluster, transfer.volume, followed)
 
     async def _awaits_restore(self, cluster: str, volume: str) -> bool:
         """Whether the volume is new, and its service waits for a restore of any of its volumes.
@@ -410,4 +453,4 @@ def _snapshot_view(snapshot: restic.Snapshot, repository: str) -> SnapshotView:
     view = SnapshotView(snapshot.id, snapshot.time_s, repository, "backup", snapshot.size_bytes, stack)
     if snapshot.kind is SnapshotKind.DUMP:
         return replace(view, purpose="dump")
-    return view if snapshot.kind.is_backup else replace(view, purpose="saved")
+    return view if snapshot.kind.is_backup else replace(view, purpose="saved", old_node=snapshot.old_node)

@@ -59,7 +59,7 @@ class BackupFeature(Feature):
             records, cluster_volumes, jobs, events, clock, world.wakeups.wake, core.supervisor
         )
         self.stack_volumes = StackVolumes(cluster_volumes, jobs, clock)
-        self.transfers = Transfers(cluster_volumes, jobs, events, clock)
+        self.transfers = Transfers(cluster_volumes, jobs, events, clock, core.helper_image.name)
         policies = Policies(core.catalog, core.topology, core.pins)
         self.policies = policies
         holds = core.maintenance_holds

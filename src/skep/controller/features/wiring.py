@@ -178,6 +178,8 @@ def _connect_status(features: Features) -> None:
     status.url_of = features.urls.urls.shown
     status.cache.on_change = features.urls.urls.follow_replicas
     status.monitor.on_node_down = features.urls.urls.probe_soon
+    records = core.pins.transfers
+    records.listeners.append(lambda cluster, volume: status.monitor.set_old_copies(records.document(cluster, volume)))
     status.monitor.last_backups = features.backups.last_good
     status.monitor.newer_dumps = features.core.stack_records.newer_dumps
     # An application that crashes while a round has stopped its database needs nobody.

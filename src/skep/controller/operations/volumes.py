@@ -360,7 +360,8 @@ class Volumes:
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:
-                await self._pin_all(cluster, manager, survey, volumes, target)
+                left = [volume for volume in volumes if _leaves_data(survey, volume, target, seen[volume])]
+                await self._pin_all(cluster, manager, survey, volumes, target, left)
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
         return plan
 
@@ -438,9 +439,15 @@ class Volumes:
         return await self._pins.look_for(cluster, volume, survey.data.nodes)
 
     async def _pin_all(
-        self, cluster: str, manager: Engine, survey: VolumeSurvey, volumes: Sequence[str], node: Node
+        self,
+        cluster: str,
+        manager: Engine,
+        survey: VolumeSurvey,
+        volumes: Sequence[str],
+        node: Node,
+        left: Collection[str] = (),
     ) -> None:
-        """Pin the volumes to the node, and constrain their services.
+        """Pin the volumes to the node, and constrain their services. The data of those in `left` stays behind.
 
         The labels come first: a constraint without its label stops the service.
         """
@@ -448,21 +455,25 @@ class Volumes:
             if node.id in self._old_copies(cluster, volume, survey.data.nodes):
                 await change_mark(manager, node.id, volume, as_whole)
             await self._pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
-            await self._note_pin(cluster, survey, survey.site(volume), node)
+            await self._note_pin(cluster, survey, survey.site(volume), node, leaves_data=volume in left)
         for service in changes.to_constrain(survey, volumes):
             await constrain(manager, service, volumes)
 
-    async def _note_pin(self, cluster: str, survey: VolumeSurvey, site: VolumeSite, node: Node) -> None:
+    async def _note_pin(
+        self, cluster: str, survey: VolumeSurvey, site: VolumeSite, node: Node, *, leaves_data: bool
+    ) -> None:
         """Update the record of a volume's old copies after a pin.
 
-        A return to an old copy makes the present one old. So does a pin away from a half-restored one.
+        A return to an old copy makes the present one old. So does a pin away from data, even if half-restored.
         """
         document = self._transfers.document(cluster, site.volume)
         pin = site.pin
         old = self._old_copies(cluster, site.volume, survey.data.nodes).get(node.id)
         is_same = site.volume in marked(node, CopyState.PARTIAL)
-        if old or (document.damage and changes.moves(site, node) and not is_same):
+        is_left = leaves_data or (bool(document.damage) and changes.moves(site, node))
+        if old or (is_left and not is_same):
             before = OldCopy(pin.node_name, pin.node_id, self._clock.wall_s()) if pin else OldCopy("", "")
+            before = replace(before, is_unsaved=leaves_data)
             await self._transfers.change(
                 cluster, site.volume, lambda now: pinned(now, old.node_id if old else node.id, before)
             )
@@ -533,6 +544,8 @@ class Volumes:
         if old is None and node.id not in seen.has:
             raise NotFoundError(f"skep knows no copy of volume {volume} on node {node.name}")
         step = f"delete the old copy of volume {volume} on node {node.name}"
+        if old and old.is_unsaved:
+            step += ", which may have writes that no backup has"
         plan = VolumeChangeView(volume, cluster, site.pin.node_name if site.pin else "", steps=(step,))
         if node.id not in seen.has | seen.lacks and not seen.errors and node.state != "down":
             note = f"skep has no endpoint for node {node.name}, so the data stays. {_by_hand(volume, node.name)}"
@@ -586,6 +599,14 @@ class Volumes:
 
 def _users_of(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[str, ...]:
     return tuple(sorted(spec.name for spec in specs if volume in kept_volumes(spec)))
+
+
+def _leaves_data(survey: VolumeSurvey, volume: str, target: Node, seen: VolumePresence) -> bool:
+    """Whether a pin to the target leaves the live copy behind, as far as its node is not known to lack one."""
+    site = survey.site(volume)
+    if site.pin is None or site.pin.exempt or changes.is_live_copy(survey, site, target):
+        return False
+    return site.pin.node_id not in seen.lacks
 
 
 def _given_up(site: VolumeSite, origin: str, document: StoredTransfers, *, is_deleted: bool) -> StoredTransfers:

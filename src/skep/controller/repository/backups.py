@@ -138,7 +138,8 @@ class TransferRecords:
         document = self.document(cluster, volume)
         joined = [other for other in self._active(cluster) if volume in other.volumes and other.volume != volume]
         transfers = (*joined, *(self._shown(stored.transfer) for stored in document.transfers))
-        is_written = any(transfer.is_active and volume in transfer.volumes for transfer in transfers)
+        of_live_copy = (transfer for transfer in transfers if not transfer.is_of_old_copy)
+        is_written = any(transfer.is_active and volume in transfer.volumes for transfer in of_live_copy)
         return TransferRecord(
             cluster,
             volume,

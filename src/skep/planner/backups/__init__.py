@@ -23,6 +23,7 @@ Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, 
 
 - `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
 - `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
+- `old_copies.py` plans the backup of a copy that its services have left, and reports those that need one.
 - `kills.py` reports the writers that a stop has killed.
 - `records.py` keeps each volume's stored document, and `marks.py` corrects it if the store has gone back in time.
 - The modules `restic_*.py` alone know restic's commands, output and tags.

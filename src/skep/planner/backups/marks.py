@@ -160,11 +160,22 @@ def with_marks(document: StoredTransfers, data: SwarmData, transfers: Sequence[S
             document = without_old_copy(document, node.id)
             document = replace(document, damage="") if is_whole else _damaged(document, node.name)
         elif pin or old or mark.state is CopyState.FALLBACK:  # a copy that they have left, or never reached
-            old = old or OldCopy(node.name, node.id, mark.transfer_ms / 1000)
-            document = with_old_copy(document, replace(old, is_whole=is_whole))
+            document = with_old_copy(document, _marked_copy(old, node, mark, transfers))
         elif not is_whole:  # no pin keeps them away from this partial copy
             document = _damaged(document, node.name)
     return document
+
+
+def _marked_copy(known: OldCopy | None, node: Node, mark: Mark, transfers: Sequence[StoredTransfer]) -> OldCopy:
+    """The record of a marked old copy. If the store does not know how its services left it, it counts as unsaved."""
+    copy = OldCopy(node.name, node.id, mark.transfer_ms / 1000)
+    if mark.state is CopyState.PARTIAL:
+        return replace(known or copy, is_whole=False, is_unsaved=False)
+    if known and round(known.since_s * 1000) >= mark.transfer_ms:
+        return replace(known, is_whole=True)
+    moves = (stored.transfer for stored in transfers if stored.transfer.kind is TransferKind.MOVE)
+    has_moved = any(_stamp(move) == mark.transfer_ms and move.source_id == node.id for move in moves)
+    return replace(copy, is_unsaved=not has_moved)
 
 
 def _overrules(stored: StoredTransfer, volume: str, node: Node, mark: Mark) -> bool:

@@ -116,8 +116,10 @@ def guarded_volumes(stored: StoredTransfer) -> tuple[str, ...]:
     """The volumes whose users the transfer watches now.
 
     That is all of them, except in the backup of a stack. That copies the volumes that need a stop first, then the
-    frozen ones, and then those with `while: running`.
+    frozen ones, and then those with `while: running`. No workload uses an old copy, so its backup watches none.
     """
+    if stored.transfer.is_of_old_copy:
+        return ()
     if not (stored.transfer.stack and stored.transfer.kind is TransferKind.BACKUP):
         return stored.transfer.volumes
     if will_start(stored):

@@ -115,8 +115,12 @@ def failed_backups(record: TransferRecord) -> list[Transfer]:
         transfers = tuple(takewhile(lambda transfer: transfer.id != good.id, transfers))
     elif good:  # the good snapshot is from a move of several volumes, which is stored with the first of them
         transfers = tuple(transfer for transfer in transfers if transfer.created_s > good.created_s)
-    own = (transfer for transfer in transfers if transfer.kind is TransferKind.BACKUP and not transfer.stack)
-    return [backup for backup in own if backup.state is TransferState.FAILED]
+    return [backup for backup in filter(_is_own_backup, transfers) if backup.state is TransferState.FAILED]
+
+
+def _is_own_backup(transfer: Transfer) -> bool:
+    """Whether it backs up the volume's live copy, without its stack."""
+    return transfer.kind is TransferKind.BACKUP and not (transfer.stack or transfer.is_of_old_copy)
 
 
 def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float, now_s: float) -> Recurrence:
@@ -124,7 +128,7 @@ def _recurrence(record: TransferRecord, policy: BackupPolicy, since_s: float, no
     last = record.last_good or record.lost_backup
     last_s = taken_s(last) if last else 0.0
     if is_future(last_s, now_s):  # it must not put the alert off, so the backup before it counts
-        earlier = (backup for backup in record.transfers if backup.kind is TransferKind.BACKUP and not backup.stack)
+        earlier = filter(_is_own_backup, record.transfers)
         last_s = last_past_s([taken_s(good) for good in earlier if good.state is TransferState.SUCCEEDED], now_s)
     base_s = max(since_s, record.excused_s, last_s)
     missed = tuple((due.due_s, due.ended_s) for due in record.transfers if due.state is TransferState.MISSED)

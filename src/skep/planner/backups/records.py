@@ -48,12 +48,22 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
 
     The driver stores it before it acts on that state, so the damage is on record before a job writes.
     """
+    if stored.transfer.is_of_old_copy:
+        return _with_saved_copy(stored, item, document)
     document = _with_copy_state(stored, item, document)
     if stored.transfer.freeze_fault and stored.is_halted and stored.transfer.due_s:
         document = replace(document, unfrozen_due_s=stored.transfer.due_s)
     if stored.transfer.step is TransferStep.DONE:
         document = _with_result(stored.transfer, item, document)
     return document
+
+
+def _with_saved_copy(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
+    """Note the snapshot of an old copy, once it has been read back."""
+    known = next((copy for copy in document.old_copies if copy.node_id == item.home_id), None)
+    if known is None or not item.is_read_back or stored.outcome:
+        return document
+    return with_old_copy(document, replace(known, is_unsaved=False, snapshot=item.saved))
 
 
 def _with_copy_state(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
@@ -68,7 +78,9 @@ def _with_copy_state(stored: StoredTransfer, item: TransferItem, document: Store
     elif item.fill == "undone":
         document = replace(document, damage="")
     elif item.fill == "pinned":
-        document = pinned(document, target_id, OldCopy(item.home, item.home_id, stored.halted_s))
+        is_unsaved = stored.transfer.kind is not TransferKind.MOVE  # only a move takes the last writes along
+        left = OldCopy(item.home, item.home_id, stored.halted_s, is_unsaved=is_unsaved, image=item.image)
+        document = pinned(document, target_id, left)
         if item.awaits:
             advice = f"To start without it, run `skep volume pin {item.volume} --force`"
             document = replace(document, damage=f"{awaits_dump_text(item)}. {advice}", dependants=())
@@ -132,8 +144,15 @@ def node_of(copy: OldCopy, nodes: Sequence[Node]) -> Node | None:
 
 
 def old_copies_by_node(document: StoredTransfers, nodes: Sequence[Node]) -> dict[str, OldCopy]:
-    """The old copies that are still in the Swarm, by the present ID of their node."""
-    return {node.id: copy for copy in document.old_copies if (node := node_of(copy, nodes))}
+    """The old copies that are still in the Swarm, by the present ID of their node. A node's last record counts."""
+    oldest_first = sorted(document.old_copies, key=lambda copy: copy.since_s)
+    return {node.id: copy for copy in oldest_first if (node := node_of(copy, nodes))}
+
+
+def with_present_id(document: StoredTransfers, nodes: Sequence[Node], node_id: str) -> StoredTransfers:
+    """Give the old copy on this node its present ID, in case its machine has joined again."""
+    copy = old_copies_by_node(document, nodes).get(node_id)
+    return with_old_copy(without_old_copy(document, copy.node_id), replace(copy, node_id=node_id)) if copy else document
 
 
 def with_old_copy(document: StoredTransfers, copy: OldCopy) -> StoredTransfers:
@@ -154,7 +173,8 @@ def pinned(document: StoredTransfers, node_id: str, before: OldCopy) -> StoredTr
     """
     known = {"", node_id, *(copy.node_id for copy in document.old_copies)}
     if before.node_id not in known:
-        document = with_old_copy(document, replace(before, is_whole=not document.damage))
+        left = replace(before, is_whole=False, is_unsaved=False) if document.damage else before
+        document = with_old_copy(document, left)
     return replace(without_old_copy(document, node_id), damage="")
 
 

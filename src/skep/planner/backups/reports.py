@@ -55,13 +55,15 @@ _STEPS = {
     TransferStep.TIDY: "discarding drafts",
     TransferStep.DONE: "",
 }
+_OLD_COPY_STEPS = _STEPS | {TransferStep.SAVE: "saving the old copy on {source}"}
 
 
 def describe_step(transfer: Transfer) -> str:
     """Say what the present step does, such as `copying to offsite`."""
     services = listing(list(transfer.services)) or "its services"
     nodes = {"source": transfer.source, "target": transfer.target}
-    return _STEPS[transfer.step].format(repository=transfer.repository, services=services, **nodes)
+    texts = _OLD_COPY_STEPS if transfer.is_of_old_copy else _STEPS
+    return texts[transfer.step].format(repository=transfer.repository, services=services, **nodes)
 
 
 def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
@@ -72,7 +74,7 @@ def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
             return f"{intact} Choose another backup with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
     prevents_saving = cause in (Cause.DAMAGED, Cause.READ_ONLY, Cause.DISK_FULL, Cause.INCOMPLETE)
-    if not (transfer.step in SAVING and prevents_saving):
+    if transfer.is_of_old_copy or not (transfer.step in SAVING and prevents_saving):
         return ""
     if transfer.kind is TransferKind.MOVE:
         return f"{intact} To give that old copy up, run `skep volume rm {volume} --node {transfer.target}`"
@@ -126,7 +128,8 @@ def _title(transfer: Transfer) -> str:
         TransferKind.MOVE: f" from {transfer.source} to {transfer.target}",
         TransferKind.RESTORE: f"{name} on {transfer.target} from snapshot {transfer.snapshot[:ID_SHOWN]}",
     }
-    return subject_of(transfer) + way[transfer.kind]
+    old_copy = f" from its old copy on {transfer.source}" if transfer.is_of_old_copy else ""
+    return subject_of(transfer) + old_copy + way[transfer.kind]
 
 
 def start_event(transfer: Transfer) -> tuple[str, str]:

@@ -108,6 +108,8 @@ def _placement_change(stored: StoredTransfer, observed: TransferObservation) -> 
 
 def why_copy_is_invalid(stored: StoredTransfer, observed: TransferObservation, term: int) -> str:
     """Why the copy that is being made cannot count, or "". `term` changes with each new leader."""
+    if stored.transfer.is_of_old_copy:
+        return old_copy_in_use(stored, observed)
     if change := _placement_change(stored, observed):
         return change
     if not stored.is_halted:  # the services are meant to run
@@ -120,6 +122,13 @@ def why_copy_is_invalid(stored: StoredTransfer, observed: TransferObservation, t
     if not stored.on_swarm and stored.transfer.step is TransferStep.BACKUP and term != stored.term:
         return "the server restarted during the copy, so skep has not seen its containers stay stopped"
     return ""
+
+
+def old_copy_in_use(stored: StoredTransfer, observed: TransferObservation) -> str:
+    """Why an old copy may still change, or "". A node that was only cut off returns with its containers running."""
+    names = names_of(observed.users)
+    node = stored.transfer.source
+    return f"{names} still runs on the old copy on node {node}. Try again once it has stopped" if names else ""
 
 
 def has_new_tasks(stored: StoredTransfer, observed: TransferObservation) -> bool:

@@ -149,12 +149,18 @@ def _names(nodes: Sequence[Node]) -> str:
     return ", ".join(sorted(node.name for node in nodes))
 
 
+def is_live_copy(survey: VolumeSurvey, site: VolumeSite, node: Node) -> bool:
+    """Whether the volume's pin names this node, or its machine from before that joined again."""
+    is_recorded = site.pin is not None and site.pin.node_id == node.id
+    return is_recorded or site.volume in volumes_on(node) or successor(survey.data, site) == node
+
+
 def copy_in_use(survey: VolumeSurvey, site: VolumeSite, node: Node, *, is_known_old: bool) -> str:
     """Why the volume's copy on this node is not an old one, or ""."""
     volume = site.volume
     pin = site.pin
     data = survey.data
-    if volume in volumes_on(node) or (pin and pin.node_id == node.id) or successor(data, site) == node:
+    if is_live_copy(survey, site, node):
         return f"the copy on node {node.name} is the one in use. To give the volume up, leave out --node"
     if pin and pin.strayed_to == node.name:
         return two_copies(site)

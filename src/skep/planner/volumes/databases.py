@@ -11,7 +11,15 @@ _MONGO_FOLDER = "/data/db"
 
 
 def database_volumes(spec: WorkloadSpec) -> set[str]:
-    """The volumes in which a workload keeps a database's files.
+    """The volumes in which a workload keeps a database's files: its `server_volumes`, and the one that it dumps."""
+    volumes = server_volumes(spec)
+    if spec.stack and spec.stack.options.dump_of:
+        volumes.add(spec.stack.options.dump_of)
+    return volumes
+
+
+def server_volumes(spec: WorkloadSpec) -> set[str]:
+    """The volumes that a workload mounts at the data folder of a known database server.
 
     The image alone does not tell, because it also serves as a client, as in a job that runs `pg_dump`.
     """
@@ -19,10 +27,7 @@ def database_volumes(spec: WorkloadSpec) -> set[str]:
     if server_in(spec.image) == "mongo":
         folders.append(_MONGO_FOLDER)
     written = (mount for mount in spec.mounts if mount.type == "volume" and mount.source and not mount.read_only)
-    volumes = {mount.source for mount in written if any(_overlap(mount.target, folder) for folder in folders)}
-    if spec.stack and spec.stack.options.dump_of:
-        volumes.add(spec.stack.options.dump_of)
-    return volumes
+    return {mount.source for mount in written if any(_overlap(mount.target, folder) for folder in folders)}
 
 
 def possible_database_volumes(spec: WorkloadSpec) -> set[str]:

@@ -29,7 +29,7 @@ def search_of(new: NewVolume, outcome: Listing | JobFailure) -> BackupSearch:
     if isinstance(outcome, JobFailure):
         error = "" if outcome.cause is Cause.NO_REPOSITORY else outcome.message
         return BackupSearch(new.origin, new.repository, error=error)
-    own = (found for found in outcome.snapshots if found.cluster == new.cluster)
+    own = (found for found in outcome.snapshots if found.cluster == new.cluster and not found.old_node)
     usable = [found for found in own if found.kind is not SnapshotKind.DRAFT]
     # A restore takes replaced data only by its ID, so such a snapshot must not decide on the advised command.
     restorable = (found for found in usable if found.kind is not SnapshotKind.REPLACED)

@@ -44,11 +44,17 @@ export interface ApplyBody {
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
 
+export interface BackupAge {
+  timeSeconds: number;
+  ageSeconds: number | null;
+}
+
 export interface BackupBody {
   cluster?: string;
   repository?: string;
   why?: string;
   during?: "frozen" | "stopped" | "running" | null;
+  node?: string | null;
 }
 
 export interface BuildBody {
@@ -1227,6 +1233,13 @@ export interface SourceView {
   polledAtSeconds: number;
 }
 
+export interface StackBackupAges {
+  stack: string;
+  dump: BackupAge | null;
+  files: BackupAge | null;
+  unsaved: Array<string>;
+}
+
 export interface StackBackupBody {
   repository?: string;
   why?: string;
@@ -1470,6 +1483,7 @@ export interface Status {
   workloads: Array<KeyView>;
   stacks: Array<KeyView>;
   problems: Array<ProblemView>;
+  backupAges: Array<StackBackupAges>;
 }
 
 export interface StatusBody {

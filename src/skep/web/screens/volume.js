@@ -30,7 +30,8 @@ import { mayAffectVolumes } from "./details/volumes.js";
 await loadStyles("details");
 
 /** @param {SnapshotView} snapshot */
-function detailOf({ purpose, stack }) {
+function detailOf({ purpose, stack, oldNode }) {
+  if (oldNode) return `The old copy on ${oldNode}`;
   if (stack) return `${purpose === "dump" ? "A dump" : "Files"} in a backup of stack ${stack}`;
   return purpose === "saved" && "Saved before the data was replaced";
 }
@@ -145,7 +146,8 @@ export function render(argument, signal) {
     const side = [section("Details", null, properties(details(volume))), stackBackups(volume), oldCopies(volume)];
     const columns = [h("div", { class: "detail-main" }, main), h("div", { class: "detail-side" }, side)];
     const faults = [...new Set([list, stored, read].flatMap(faultsOf))];
-    patch(element, header(volume), status(volume, history[0], faults), h("div", { class: "detail-columns" }, columns));
+    const last = history.find((one) => !one.isOfOldCopy);
+    patch(element, header(volume), status(volume, last, faults), h("div", { class: "detail-columns" }, columns));
   }
 
   store.subscribe((change) => {
@@ -226,7 +228,9 @@ function took(transfer) {
 }
 
 /** @param {Transfer} transfer */
-function detailsOf({ kind, state, source, target, asName, snapshot, error, message: text, warning, why, stack }) {
+function detailsOf(transfer) {
+  const { kind, state, source, target, asName, snapshot, error, message: text, warning, why, stack } = transfer;
+  const copy = transfer.isOfOldCopy ? `The old copy on ${source}` : "";
   const what = {
     backup: snapshot && `Snapshot ${shortId(snapshot)}`,
     restore: [snapshot && `Snapshot ${shortId(snapshot)}`, asName && `as ${asName}`, target && `on ${target}`].join(
@@ -236,7 +240,7 @@ function detailsOf({ kind, state, source, target, asName, snapshot, error, messa
   }[kind];
   const cause = error || (state === "missed" || state === "skipped" ? text : "");
   const subject = stack ? `A step in the ${kind} of stack ${stack}` : what.trim();
-  return [subject, capitalized(cause), capitalized(warning), why && `Reason: ${why}`].filter(Boolean);
+  return [copy, subject, capitalized(cause), capitalized(warning), why && `Reason: ${why}`].filter(Boolean);
 }
 
 /** @param {VolumeView} volume */
@@ -255,7 +259,9 @@ function details(volume) {
 function oldCopies(volume) {
   const rows = volume.oldCopies.map((copy) => {
     const age = copy.sinceSeconds > 0 && [" · ", since(copy.sinceSeconds, " old")];
-    const facts = h("span", { class: "dim" }, age, !copy.isWhole && " · incomplete");
+    const saved = copy.snapshot && ` · saved as ${shortId(copy.snapshot)}`;
+    const unsaved = copy.isUnsaved && " · may have writes that no backup has";
+    const facts = h("span", { class: "dim" }, age, !copy.isWhole && " · incomplete", saved, unsaved);
     return h("li", { key: copy.nodeId }, h("span", null, nodeLink(copy), facts), deleteCopyButton(volume, copy));
   });
   return rows.length > 0 && section("Old copies", null, h("ul", { class: "volume-list" }, rows));

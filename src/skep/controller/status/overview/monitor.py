@@ -29,9 +29,10 @@ from skep.model.overview import Attention, ClusterSummary, DiskSummary, NodeSumm
 from skep.model.sets import SavedDump
 from skep.model.spec import Key, Kind
 from skep.model.state import Role, VolumeTrouble
-from skep.model.transfers import Transfer
+from skep.model.transfers import OldCopy, StoredTransfers, Transfer
 from skep.model.views import UnmanagedStackView
 from skep.planner.backups.lost_nodes import with_backups
+from skep.planner.backups.old_copies import copy_problems
 from skep.planner.explain.problems import (
     Causes,
     Incident,
@@ -124,6 +125,7 @@ class Monitor:
         self._unseen: set[Key] = set()  # the objects that have had no summary since the start of the term
         self._has_updated = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
+        self._old_copies: dict[tuple[str, str], tuple[OldCopy, ...]] = {}  # by cluster and volume
         self._down: dict[str, tuple[str, ...]] = {}
         """The pinned volumes of each node that is down, by the ID of its problem."""
         self.last_backups: Callable[[str], Mapping[str, Transfer]] = lambda cluster: {}
@@ -189,6 +191,13 @@ class Monitor:
         """Replace the problems of a source that is no object, node or cluster."""
         if self._other_problems.get(source, []) != problems:
             self._other_problems[source] = problems
+            self._changes.schedule()
+
+    def set_old_copies(self, document: StoredTransfers) -> None:
+        """Replace the old copies of a volume."""
+        key = (document.cluster, document.volume)
+        if self._old_copies.get(key, ()) != document.old_copies:
+            self._old_copies[key] = document.old_copies
             self._changes.schedule()
 
     def set_disks(self, cluster: str, disks: Mapping[str, DiskSummary]) -> None:
@@ -469,6 +478,9 @@ class Monitor:
         causes = Causes(outages, self._node_problems, earlier, wall_s, self._sources.clusters.outages)
         others = [problem for problems in self._other_problems.values() for problem in problems]
         found = [*others]
+        for (name, volume), copies in self._old_copies.items():
+            if reader := self._readers.get(name):
+                found += copy_problems(StoredTransfers(name, volume, old_copies=copies), reader.nodes)
         groups_first = sorted(self._troubled.values(), key=lambda summary: not summary.groups)
         async for summary in self._paced(groups_first):
             found += summary.side_problems

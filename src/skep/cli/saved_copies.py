@@ -1,0 +1,53 @@
+"""Tells how to open the saved old copy of a volume beside the live one: in a new volume, with a stack of its own."""
+
+import json
+from collections.abc import Iterator
+
+from skep.cli.volume_tables import View, removal_command, short_id
+
+
+def opening_lines(ended: View, cluster: str) -> Iterator[str]:
+    """The advice after the backup of an old copy. `cluster` is the user's option, and may be empty."""
+    volume = ended["volume"]
+    node = ended["source"]
+    reader = ended["reader"]
+    snapshot = short_id(ended["snapshot"])
+    name = f"copy-{snapshot}"
+    option = f" --cluster {cluster}" if cluster else ""
+    source = f"--at {snapshot} --from {ended['repository']}"
+    yield f"To open it beside the live volume, write this into {name}.yaml:"
+    yield from (f"  {line}" for line in _stack_lines(reader, name))
+    if database := reader["database"]:
+        yield f"If {database} needs options or variables to start, add them, but none of its volumes or networks."
+    yield "Then run:"
+    yield f"  skep volume restore {volume} {source} --as {name} --node {node}{option} --wait"
+    yield f"  skep stack deploy -c {name}.yaml {name}{option} --wait"
+    yield f"  skep exec {name} reader -- sh"
+    yield "The database runs there, with its old accounts." if database else f"The files are in {reader['target']}."
+    yield "To remove both copies afterwards, and keep the snapshot, run:"
+    yield f"  skep stack rm {name} --wait"
+    yield f"  skep volume rm {name}{option} --yes"
+    yield f"  {removal_command(volume, node, cluster)}"
+
+
+def _stack_lines(reader: View, volume: str) -> Iterator[str]:
+    """The stack's file. Its network is internal, so that a database's own jobs and replication reach nothing live."""
+    subpath = f", volume: {{subpath: {_literal(reader['subpath'])}}}" if reader["subpath"] else ""
+    yield "services:"
+    yield "  reader:"
+    yield f"    image: {_literal(reader['image'])}"
+    yield f"    volumes: [{{type: volume, source: {volume}, target: {_literal(reader['target'])}{subpath}}}]"
+    if reader["user"]:
+        yield f"    user: {_literal(reader['user'])}"
+    if reader["pgdata"]:
+        yield f"    environment: {{PGDATA: {_literal(reader['pgdata'])}}}"
+    if not reader["database"]:
+        yield "    entrypoint: [sleep, 365d]"
+        yield "    init: true"
+    yield f"volumes: {{{volume}: {{external: true}}}}"
+    yield "networks: {default: {internal: true}}"
+
+
+def _literal(text: str) -> str:
+    """Quote a text for a stack's file."""
+    return json.dumps(text.replace("$", "$$"))

@@ -1,0 +1,120 @@
+"""Plans the backup of an old copy, and reports the old copies that need one.
+
+If services leave a copy without a move, as by a restore after the death of its node, only that copy has their last
+writes. Its backup stops nothing, and is read back, because the copy is deleted next. The snapshot counts as replaced
+data: retention leaves it alone, and a restore takes it only by its ID.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from skep.model.backup_policy import full_name
+from skep.model.engine import Node
+from skep.model.errors import NotFoundError, RefusedError
+from skep.model.overview import Attention, ProblemView
+from skep.model.spec import WorkloadSpec
+from skep.model.transfers import (
+    CopyReader,
+    OldCopy,
+    StoredTransfer,
+    StoredTransfers,
+    Transfer,
+    TransferItem,
+    TransferPlanView,
+    TransferStep,
+)
+from skep.model.volumes import volumes_on
+from skep.planner.backups.database_files import database_of
+from skep.planner.backups.plans import why_closed
+from skep.planner.backups.problems import VOLUME
+from skep.planner.backups.records import old_copies_by_node
+from skep.planner.backups.reports import describe_step
+from skep.planner.volumes.changes import VolumeSurvey, is_live_copy
+from skep.planner.volumes.databases import server_volumes
+from skep.planner.volumes.pins import VolumePresence
+
+_FILES_FOLDER = "/copy"
+
+
+# --- The backup
+
+
+def item_of(survey: VolumeSurvey, volume: str, node: Node, known: OldCopy | None, seen: VolumePresence) -> TransferItem:
+    """The item for a node's old copy, of which skep may have no record. Raises RefusedError or NotFoundError."""
+    name = node.name
+    if is_live_copy(survey, survey.site(volume), node):
+        raise RefusedError(f"the copy on node {name} is the one in use. To back it up, leave out --node")
+    if why := why_closed(node):
+        way = "Bring it back first" if node.state == "down" else f"Run `skep activate {name}` first"
+        raise RefusedError(f"node {name} {why}, and takes no job. {way}")
+    if node.id in seen.lacks:
+        way = f". To forget its copy, run `skep volume rm {volume} --node {name} --yes`" if known else ""
+        raise NotFoundError(f"node {name} has no volume {volume}{way}")
+    if known and not known.is_whole:
+        raise RefusedError(f"the copy of volume {volume} on node {name} is incomplete, from an interrupted transfer")
+    return TransferItem(volume, node.id, name, must_save=True, image=known.image if known else "")
+
+
+def reader_of(item: TransferItem, specs: Sequence[WorkloadSpec], shell_image: str) -> CopyReader:
+    """The container that opens the copy: its database's server, or else a shell. An application would act on it."""
+    spec = database_of(item.volume, specs)
+    if spec is None or item.volume not in server_volumes(spec):
+        return CopyReader(shell_image, _FILES_FOLDER)
+    mount = next(mount for mount in spec.mounts if mount.source == item.volume)
+    pgdata = dict(spec.env).get("PGDATA") or ""
+    return CopyReader(item.image or spec.image, mount.target, mount.subpath, spec.name, spec.user, pgdata)
+
+
+def new_transfer(bare: Transfer, item: TransferItem, reader: CopyReader) -> StoredTransfer:
+    """Build the first state of an old copy's backup."""
+    transfer = replace(bare, source=item.home, source_id=item.home_id, is_of_old_copy=True, reader=reader)
+    transfer = replace(transfer, message=describe_step(transfer))
+    return StoredTransfer(transfer, (item,), steps=(TransferStep.SAVE, TransferStep.READ_BACK), since_s=bare.created_s)
+
+
+def plan_view(transfer: Transfer) -> TransferPlanView:
+    """The plan of an old copy's backup."""
+    save = f"save the old copy of volume {transfer.volume} on {transfer.source} to repository {transfer.repository}"
+    return TransferPlanView(
+        transfer.kind,
+        transfer.volume,
+        transfer.cluster,
+        transfer.repository,
+        transfer.volumes,
+        transfer.source,
+        steps=(save, "read it back"),
+        notes=("the snapshot is restored only by its ID, and no `keep` removes it",),
+    )
+
+
+# --- Problems
+
+
+def copy_problems(document: StoredTransfers, nodes: Sequence[Node]) -> Iterator[ProblemView]:
+    """A problem for each unsaved copy on any of the Swarm's `nodes`, unless its machine has the live copy again."""
+    copies = old_copies_by_node(document, nodes)
+    for node in nodes:
+        copy = copies.get(node.id)
+        if copy and copy.is_unsaved and document.volume not in volumes_on(node):
+            yield _unsaved(document.cluster, document.volume, copy, node)
+
+
+def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemView:
+    subject = full_name(cluster, volume)
+    save = f"skep volume backup {volume} --node {node.name} --wait"
+    advice = f"Save it with `{save}`, or delete it with `skep volume rm {volume} --node {node.name} --yes`."
+    if node.state == "down":
+        advice = f"If the node returns, save it with `{save}`. This problem also ends if the node leaves the Swarm."
+    return ProblemView(
+        id=f"{VOLUME}/{subject}/Copy/{node.id}",
+        attention=Attention.NEEDS_YOU,
+        kind=VOLUME,
+        subject=subject,
+        name=volume,
+        reason="UnsavedCopy",
+        cause=f"its old copy on node {node.name} may have writes that no backup has",
+        cluster=cluster,
+        since_s=copy.since_s,
+        advice=advice,
+        command="skep volume ls",
+    )
