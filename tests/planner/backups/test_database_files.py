@@ -8,7 +8,7 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.database_images import major_of, server_in
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.planner.backups.database_files import Mismatch, can_read, file_notes, set_mismatches
+from skep.planner.backups.database_files import SavedFiles, can_read, file_notes, files_in_set
 from skep.planner.backups.members import Member
 from skep.planner.backups.policy_checks import policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_notes
@@ -101,14 +101,33 @@ def test_the_path_tells_a_database(image: str, path: str, more: str, expected: b
     assert bool(database_volumes(*specs(stack(image, path, more=more)))) is expected
 
 
+@pytest.mark.parametrize(
+    ("reader", "reader_twin", "writer", "writer_twin", "expected"),
+    [
+        (f"mysql:8{B}", "mysql:8.4", f"mysql:8{A}", "mysql:8.4", True),
+        (f"mysql:8{B}", "mysql:8.4", f"mysql:8{A}", "mysql:8.0", False),
+        (f"mysql:8{B}", "", f"mysql:8{A}", "mysql:8.4", False),
+        (f"mysql:8{B}", "mysql:8.4", f"mysql:8{A}", "", False),
+        (f"mysql:8{B}", "mysql:8.4", "", "", False),
+        (f"mysql:8{A}", "", f"mysql:8{A}", "mysql:8.4", True),
+        ("mariadb:11.4", "", f"mariadb:11{A}", "mariadb:11.4", True),
+        ("own/db:1", "postgres:18", "own/db:1", "postgres:17", False),
+    ],
+)
+def test_real_versions_decide_if_both_are_known(
+    reader: str, reader_twin: str, writer: str, writer_twin: str, expected: bool
+) -> None:
+    assert SavedFiles("data", "db", reader, writer, writer_twin, reader_twin).are_readable is expected
+
+
 def test_a_renamed_database_is_known_by_its_image() -> None:
     backup = BackupSet(
         "1", "old", 0, (Part("st_data", "2"),), images={"old_postgres": "postgres:17", "old_web": "web:18"}
     )
-    assert not [*set_mismatches(backup, ["st_data"], specs(stack("postgres:17.5")), {})]
-    assert [*set_mismatches(backup, ["st_data"], specs(stack("postgres:18")), {})]
+    assert next(files_in_set(backup, ["st_data"], specs(stack("postgres:17.5")), {})).are_readable
+    assert not next(files_in_set(backup, ["st_data"], specs(stack("postgres:18")), {})).are_readable
     two = replace(backup, images={**backup.images, "old_other": "postgres:16"})
-    assert [*set_mismatches(two, ["st_data"], specs(stack("postgres:17.5")), {})]
+    assert not next(files_in_set(two, ["st_data"], specs(stack("postgres:17.5")), {})).are_readable
 
 
 @pytest.mark.parametrize("is_own", [False, True])
@@ -157,5 +176,5 @@ def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_d
 
 @pytest.mark.parametrize(("writer", "is_advised"), [("postgres:17", True), ("postgres:latest", False)])
 def test_a_refusal_advises_only_an_image_that_the_service_lacks(writer: str, is_advised: bool) -> None:
-    refusal = Mismatch("shop_data", "shop_db", "postgres:latest", writer).refusal()
+    refusal = SavedFiles("shop_data", "shop_db", "postgres:latest", writer).refusal()
     assert ("give shop_db the image" in refusal, "--any-version" in refusal) == (is_advised, True)

@@ -67,6 +67,41 @@ async def test_the_files_from_before_a_major_upgrade_are_refused(app: Applicatio
     assert restore.warning.startswith("shop_db may start empty")
 
 
+def publish(app: Application, digit: str, version: str) -> None:
+    """Move the tag `mysql:8`. The nodes have only its new image."""
+    world = app.sim.world
+    digest = f"sha256:{digit * 64}"
+    world.registry["mysql:8"] = digest
+    world.kernel.image_variables[digest] = {"MYSQL_VERSION": version}
+    for machine in world.machines.values():
+        machine.host.images["mysql:8"] = digest
+
+
+@pytest.mark.guard
+@with_application
+async def test_files_restore_after_a_pull_only_of_their_real_version(app: Application) -> None:
+    del app.db["x-skep"]
+    app.db |= {"image": "mysql:8", "volumes": ["data:/var/lib/mysql"]}
+    publish(app, "a", "8.0.40-1.el9")
+    await app.open()
+    await app.do(BACKUP)
+    await transfer_volume(app, TransferKind.BACKUP)
+    of_volume = TransferRequest(TransferKind.RESTORE, DATA, "ann")
+
+    publish(app, "b", "8.0.41-1.el9")
+    await deploy_image(app, "mysql:8")
+    await app.plan(RESTORE)
+    await app.core.transfers.plan(of_volume)
+
+    publish(app, "c", "8.4.3-1.el9")
+    await deploy_image(app, "mysql:8")
+    refusal = r"runs mysql:8 \(mysql:8.4\), and they are of another major version, from mysql:8 \(mysql:8.0\)"
+    with pytest.raises(RefusedError, match=refusal):
+        await app.plan(RESTORE)
+    with pytest.raises(RefusedError, match=refusal):
+        await app.core.transfers.plan(of_volume)
+
+
 @pytest.mark.parametrize("has_tried", [False, True])
 def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: bool) -> None:
     async def test(app: Application) -> None:

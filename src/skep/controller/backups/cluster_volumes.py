@@ -16,6 +16,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
 from skep.controller.loop.observations import Observations
+from skep.controller.node_facts.database_images import DatabaseImages
 from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import running_revisions
@@ -92,6 +93,7 @@ class ClusterVolumes:
     find_node: Callable[[str, str], Awaitable[str]]
     engine_of: Callable[[str, Node], Awaitable[Engine | None]]
     marks: Marks
+    images: DatabaseImages
     stops: StopChecks
     freezes: NodeFreezes
 
@@ -126,9 +128,13 @@ class ClusterVolumes:
     async def route(self, request: TransferRequest, cluster: str) -> TransferRoute:
         """Find the volumes and nodes of a request."""
         await self.marks.recall(cluster)
+        specs = await self.specs(cluster)
         if (engines := await self.engine_volumes(cluster)) is not None:
-            return plans.route_on_engines(request, engines, await self.specs(cluster))
-        return plans.route_on_swarm(request, *await self.survey(cluster, request.node))
+            route = plans.route_on_engines(request, engines, specs)
+        else:
+            route = plans.route_on_swarm(request, *await self.survey(cluster, request.node))
+        items = [await self.images.with_twin(cluster, item, specs) for item in route.items]
+        return replace(route, items=tuple(items))
 
     async def survey(self, cluster: str, node: str) -> tuple[VolumeSurvey, Node | None]:
         """Read where a Swarm's volumes are. Also returns its node with this name, if any is given."""

@@ -92,6 +92,7 @@ class StackVolumes:
             refusals = [why for item in items for why in plans.source_refusals(survey, item.volume, request.stack)]
         if refusals or not items:
             raise RefusedError("\n".join(refusals) or f"no volume of stack {request.stack} has data yet")
+        items = tuple([await self._cluster_volumes.images.with_twin(cluster, item, survey.specs) for item in items])
         items, notes = await self._cluster_volumes.freezes.plan(cluster, items)
         notes += (f"volume {name} is left out: no service has used it" for name in unused)
         return request.with_items(items), notes

@@ -184,9 +184,8 @@ class Transfers:
                 continue
             services = (await self._cluster_volumes.read(cluster, [item.volume])).services if stored.on_swarm else ()
             live = database_files.live_images(services)
-            for mismatch in database_files.snapshot_mismatches(
-                item.volume, item.snapshot, listings.values(), specs, live
-            ):
+            saved = database_files.files_in_snapshot(item.volume, item.snapshot, listings.values(), specs, live)
+            for mismatch in await self._cluster_volumes.images.unreadable(cluster, saved):
                 if not request.any_version:
                     raise RefusedError(database_files.refusal_of(mismatch, cluster, listings))
                 warnings.append(mismatch.text)

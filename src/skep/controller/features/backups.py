@@ -49,6 +49,7 @@ class BackupFeature(Feature):
             node_id,
             core.node_engines.if_known,
             core.marks,
+            core.database_images,
             StopChecks(core.mounts, core.previous_logs.save),
             NodeFreezes(world.clusters, core.node_engines.login_of, world.freezer),
         )

@@ -23,6 +23,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.maintenance.records import MaintenanceRecords
+from skep.controller.node_facts.database_images import DatabaseImages
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.probes import PROBES, Probes
@@ -120,6 +121,7 @@ class Core(Feature):
             catalog, world.plugins, world.static, world.engines, endpoints, roster, observations, self.reach
         )
         self.node_engines = engines
+        self.database_images = DatabaseImages(observations, clusters, world.static, engines.of_node)
         self.pins = Pins(
             store, catalog, clusters, self.event_log, engines.if_known, engines.machine_of, world.shared_volumes
         )

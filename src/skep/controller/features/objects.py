@@ -115,7 +115,7 @@ class Objects:
         plugins = world.plugins
         clusters = world.clusters
         static = world.static
-        versions = DatabaseVersions(catalog, core.observations, clusters, static, core.pins, core.node_engines.of_node)
+        versions = DatabaseVersions(catalog, core.observations, core.pins, core.database_images)
         return Checks(
             catalog,
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),

@@ -7,6 +7,7 @@ mark: a key in the store which says that a cluster may have probes.
 Read `facts.py` first: plans, checkups, backups and maintenance ask there. It opens a session of `session.py`,
 which creates the probes. `readings.py` follows each probe and reads its logs. `mounts.py` builds on these to find
 the files in containers' anonymous volumes. The scripts and their parsers are in `planner/doctor/`.
+`database_images.py` needs no probe: it asks the nodes' engines for the versions of databases.
 
 `probes.py` stores the mark before the first probe is created, and deletes it after the last is removed. So the next
 leader cleans up after a crash. A node that does not report is no error: its result is a `NoReport` with the reason.

@@ -386,7 +386,8 @@ class StackTransferPlanner:
         stack = observed.stack
         images = {**observed.images, **{f"{stack.name}_{service}": image for service, image in request.images}}
         files = {item.volume for item in items if not item.is_dump}
-        mismatches = [*database_files.set_mismatches(backup, files, [*stack.services.values()], images)]
+        saved = database_files.files_in_set(backup, files, [*stack.services.values()], images)
+        mismatches = await self.cluster_volumes.images.unreadable(stack.cluster, saved)
         if request.any_version or not mismatches:
             return [mismatch.text for mismatch in mismatches]
         repository = stored.transfer.repository

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet, restore_command
 from skep.model.builds import is_build
-from skep.model.database_images import major_of, server_in
+from skep.model.database_images import major_of, names_version, server_in
 from skep.model.databases import suitable_database
 from skep.model.durations import time_text
 from skep.model.engine import Service
@@ -120,23 +120,40 @@ def can_read(reader: str, writer: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Mismatch:
-    """A volume's saved files, which the image `reader` of `service` may not read. `writer` is empty if unknown."""
+class SavedFiles:
+    """A database's saved files, which the image `reader` of `service` is to read. `writer` is empty if unknown.
+
+    reader_twin, writer_twin: the official images of their real versions, if known and their names tell none.
+    """
 
     volume: str
     service: str
     reader: str
     writer: str
+    writer_twin: str = ""
+    reader_twin: str = ""
+
+    @property
+    def are_readable(self) -> bool:
+        """Whether the reader is known to read them. Two known versions decide, and otherwise the images' names."""
+        if versions := self._versions():
+            return can_read(*versions)
+        return bool(self.writer) and can_read(self.reader, self.writer)
+
+    def _versions(self) -> tuple[str, str] | None:
+        """The names that tell the versions of the reader and the writer, or None unless both are known."""
+        names = (self.reader_twin or self.reader, self.writer_twin or self.writer)
+        return names if all(map(names_version, names)) else None
 
     @property
     def text(self) -> str:
-        """The risk and its cause, for a refusal or a warning."""
+        """The risk of unreadable files and its cause, for a refusal or a warning."""
         risk = f"{self.service} may start empty or not at all on the saved files of volume {self.volume}"
-        reader = _short(self.reader)
+        reader = _short(self.reader, self.reader_twin)
         if not self.writer:
             return f"{risk}: it runs {reader}, and the backup does not say which version wrote them"
-        versions = "another major version" if major_of(self.reader) and major_of(self.writer) else "an unknown version"
-        return f"{risk}: it runs {reader}, and they are of {versions}, from {_short(self.writer)}"
+        versions = "another major version" if self._versions() else "an unknown version"
+        return f"{risk}: it runs {reader}, and they are of {versions}, from {_short(self.writer, self.writer_twin)}"
 
     def refusal(self, dump_s: float = 0.0, dump_command: str = "") -> str:
         """The risk, and the ways on. `dump_command` restores the volume's last dump, which is of `dump_s`."""
@@ -145,42 +162,40 @@ class Mismatch:
             ways.append(f"The last dump is of {time_text(dump_s)}. To load it, run `{dump_command}`")
         else:
             ways.append("The repository has no dump of it")
-        if is_build(self.reader) and is_build(self.writer):
+        if is_build(self.reader) and is_build(self.writer) and not self._versions():
             ways.append("A build's tag tells no version, so compare the FROM lines of both builds' Dockerfiles")
         elif self.writer and self.writer != self.reader:  # with the same tag and no digest, that would change nothing
             ways.append(f"To use the files, first give {self.service} the image {self.writer}")
         return ". ".join([*ways, WAY_PAST])
 
 
-def _short(image: str) -> str:
-    """An image without its digest, unless the tag tells no version."""
+def _short(image: str, twin: str) -> str:
+    """An image's tag. If that tells no version, its twin or else its digest follows."""
     tag = image.partition("@")[0]
+    if twin:
+        return f"{tag} ({twin})"
     return tag if major_of(image) or tag == image else f"{tag} ({build_of(image)})"
 
 
-def _mismatch(volume: str, spec: WorkloadSpec, live: Mapping[str, str], writer: str) -> Iterator[Mismatch]:
-    reader = _reading_image(spec, live)
-    if not (writer and can_read(reader, writer)):
-        yield Mismatch(volume, spec.name, reader, writer)
-
-
-def set_mismatches(
+def files_in_set(
     backup: BackupSet, volumes: Collection[str], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
-) -> Iterator[Mismatch]:
-    """Check the `volumes` that are filled with files from a set. `live` has the images of the services, by name."""
+) -> Iterator[SavedFiles]:
+    """The databases among the `volumes` that get files from a set. `live` has the images of the services, by name."""
     for part in (part for part in backup.parts if part.volume in volumes):
         if spec := database_of(part.volume, specs):
-            yield from _mismatch(part.volume, spec, live, part.image or _image_in_set(backup, spec))
+            writer = part.image or _image_in_set(backup, spec)
+            yield SavedFiles(part.volume, spec.name, _reading_image(spec, live), writer, part.twin)
 
 
-def snapshot_mismatches(
+def files_in_snapshot(
     volume: str, id: str, listings: Iterable[Listing], specs: Sequence[WorkloadSpec], live: Mapping[str, str]
-) -> Iterator[Mismatch]:
-    """Check a volume that is filled from the snapshot `id`."""
+) -> Iterator[SavedFiles]:
+    """The files that a volume gets from the snapshot `id`, if it holds a database."""
     if (spec := database_of(volume, specs)) is None:
         return
-    images = (snapshot.image for listing in listings for snapshot in listing.snapshots if snapshot.id == id)
-    yield from _mismatch(volume, spec, live, next(images, ""))
+    listed = (snapshot for listing in listings for snapshot in listing.snapshots)
+    writer, twin = next(((snapshot.image, snapshot.twin) for snapshot in listed if snapshot.id == id), ("", ""))
+    yield SavedFiles(volume, spec.name, _reading_image(spec, live), writer, twin)
 
 
 def _last_dump(volume: str, cluster: str, listings: Iterable[Listing]) -> Snapshot | None:
@@ -192,7 +207,7 @@ def _last_dump(volume: str, cluster: str, listings: Iterable[Listing]) -> Snapsh
 
 
 def refusal_of(
-    mismatch: Mismatch, cluster: str, listings: Mapping[str, Listing], saved_as: str = "", into: str = ""
+    mismatch: SavedFiles, cluster: str, listings: Mapping[str, Listing], saved_as: str = "", into: str = ""
 ) -> str:
     """Word the refusal of a restore, with the last dump that these repositories have.
 

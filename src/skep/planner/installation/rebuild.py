@@ -20,7 +20,7 @@ from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on, with_volumes
 from skep.planner.backups.clocks import future_text, is_future
-from skep.planner.backups.database_files import Mismatch, set_mismatches, snapshot_mismatches
+from skep.planner.backups.database_files import SavedFiles, files_in_set, files_in_snapshot
 from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN
@@ -192,21 +192,22 @@ def check_versions(
 
     `images` has the digests that the services get from their sets, by name.
     """
-    found = [(fill, mismatch) for fill in fills for mismatch in _mismatches(fill, findings, images)]
+    saved = ((fill, files) for fill in fills for files in _saved_files(fill, findings, images))
+    found = [(fill, files) for fill, files in saved if not files.are_readable]
     if found and not any_version:
         raise RefusedError("\n".join(_version_refusal(mismatch, fill, findings) for fill, mismatch in found))
     return [mismatch.text for _, mismatch in found]
 
 
-def _mismatches(fill: Fill, findings: RebuildFacts, images: Mapping[str, str]) -> Iterator[Mismatch]:
+def _saved_files(fill: Fill, findings: RebuildFacts, images: Mapping[str, str]) -> Iterator[SavedFiles]:
     if fill.backup:
         files = {part.volume for part in fill.backup.parts if part.volume in fill.nodes and not part.is_dump}
-        return set_mismatches(fill.backup, files, findings.workloads, images)
+        return files_in_set(fill.backup, files, findings.workloads, images)
     [volume] = fill.nodes
-    return snapshot_mismatches(volume, fill.id, findings.listings.values(), findings.workloads, images)
+    return files_in_snapshot(volume, fill.id, findings.listings.values(), findings.workloads, images)
 
 
-def _version_refusal(mismatch: Mismatch, fill: Fill, findings: RebuildFacts) -> str:
+def _version_refusal(mismatch: SavedFiles, fill: Fill, findings: RebuildFacts) -> str:
     """Word a mismatch, with the command that rebuilds from the last set with a dump of its volume."""
     for backup in reversed(sets_of(findings.listings[fill.repository], findings.cluster, fill.stack)):
         if backup.is_whole and any(part.volume == mismatch.volume and part.is_dump for part in backup.parts):
