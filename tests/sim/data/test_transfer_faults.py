@@ -48,7 +48,7 @@ async def prepared(shop: Shop, kind: TransferKind) -> tuple[Machine, Machine]:
 def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: TransferStep, fault: str) -> None:
     async def test(shop: Shop) -> None:
         source, target = await prepared(shop, kind)
-        await shop.start(kind, node=target.id, force=True)
+        await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
         await shop.reach(step)
         if step in (
             TransferStep.FIRST_SAVE,
@@ -76,7 +76,7 @@ def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: 
 def test_a_crash_beside_any_act_only_delays_a_transfer(kind: TransferKind, acts: int) -> None:
     async def test(shop: Shop) -> None:
         source, target = await prepared(shop, kind)
-        await shop.start(kind, node=target.id, force=True)
+        await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
         shop.life.gate.crash_in(acts, after=acts % 2 == 1)
         await shop.sim.clock.sleep(60)
         await shop.restart()
