@@ -72,9 +72,11 @@ docker service inspect --format '{{.Spec.Name}} {{json .UpdateStatus}}' $(docker
 
 
 def readme_stack(*, has_backup: bool) -> dict[str, Any]:
-    """The README's file, for hosts without IPVS."""
+    """The README's file, for hosts without IPVS. Frequent backups are left out, since they would disturb the timing."""
     stack: dict[str, Any] = json.loads(without_virtual_ips(STACK.text).replace("example.org", "example.test"))
-    if not has_backup:
+    if has_backup:
+        stack["x-skep"]["backup"] = "offsite"
+    else:
         del stack["x-skep"]["backup"]
         del stack["services"]["db"]["x-skep"]
     return stack

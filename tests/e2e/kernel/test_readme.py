@@ -1,5 +1,6 @@
 """The README's unchanged Compose file on a kernel like the users': with virtual IPs through IPVS, and cgroup v2."""
 
+import json
 import re
 import shlex
 import subprocess
@@ -71,9 +72,10 @@ def back_up_frozen(example: Example, host: SshHost) -> None:
 
 
 def restore(example: Example, host: SshHost) -> None:
+    newest, *_ = json.loads(example.laptop.skep("stack", "backups", "shop", "-o", "json"))["sets"]
     example.buy(3)
     example.check_purchases(1, 2, 3)
-    example.laptop.skep("stack", "restore", "shop", "--yes", "--wait")
+    example.laptop.skep("stack", "restore", "shop", "--at", newest["id"], "--yes", "--wait")
     example.check_purchases(1, 2)
     assert example.buy(4) == "2"
 

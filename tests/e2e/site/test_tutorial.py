@@ -200,7 +200,7 @@ def replace_data_host(reader: Reader) -> None:
     reader.follow([status])
 
     general_restore, *rejoin = REPLACEMENT
-    to_any_node = re.compile(general_restore.replace("NODE", r"\w+"))
+    to_any_node = re.compile(general_restore.replace("NODE", r"\w+").replace("ID", r"\w+"))
     assert to_any_node.fullmatch(restore.line)
     advised = to_any_node.search(reader.laptop.screen)
     assert advised, f"`skep status` has not given `{general_restore}`"
