@@ -267,6 +267,9 @@ class Engine(Protocol):
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         """Send TERM, then KILL after `grace_s` (None: the container's own). Succeeds if it is stopped or missing."""
 
+    async def set_cpu_shares(self, container: str, shares: int) -> None:
+        """Set a container's weight for busy CPUs, which is 1024 by default. Succeeds if it is stopped or missing."""
+
     async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         """Kill and remove a container, by default with its anonymous volumes. Succeeds if it is missing."""
 

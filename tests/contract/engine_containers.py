@@ -27,9 +27,11 @@ async def a_container_lives_from_create_to_remove(bed: Bed) -> None:
         await bed.worker.start_container(id)
         assert await container_state(bed, container) == "running"
     for _ in range(2):
+        await bed.worker.set_cpu_shares(id, 128)
         await bed.worker.stop_container(id, 0)
         assert await container_state(bed, container) == "exited"
     for _ in range(2):
+        await bed.worker.set_cpu_shares(id, 128)
         await bed.worker.remove_container(id)
         assert await bed.worker.containers({"made-by": container}) == []
 

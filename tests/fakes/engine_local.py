@@ -148,6 +148,9 @@ class LocalCalls(Calls):
         found.end(code)
         self._tell(host, found, "die")
 
+    async def set_cpu_shares(self, container: str, shares: int) -> None:
+        await self._act("set cpu shares", lambda host: None)  # simulated containers do not compete
+
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         if self._kernel.timings.grace_s:
             await self._kernel.clock.sleep(self._kernel.timings.grace_s)

@@ -1,9 +1,9 @@
 """Tasks and services of the simulated Swarm as data, and what can be said of them."""
 
 import json
+import pickle
 from collections import Counter
 from collections.abc import Sequence
-from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -155,7 +155,7 @@ def shown_service(service: SimService) -> Service:
         version=service.version,
         name=service.name,
         labels=service.labels,
-        spec=deepcopy(service.spec),
+        spec=pickle.loads(pickle.dumps(service.spec)),  # a deep copy, several times as fast as `deepcopy`
         update_state=service.update_state,
         update_message=service.update_message,
         created_s=service.created_s,

@@ -650,6 +650,11 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         with suppress(NotFoundError):
             await self._http.act(what, "POST", path, query, timeout_s=timeout_s, lane=Lane.WAIT)
 
+    async def set_cpu_shares(self, container: str, shares: int) -> None:
+        path = f"containers/{quote(container)}/update"
+        with suppress(NotFoundError):
+            await self._http.act(f"update container {container}", "POST", path, body={"CpuShares": shares})
+
     async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         """Remove a container by force. Waits for a removal that is already in progress (semantics.md W29)."""
         what = f"remove container {container}"

@@ -1,4 +1,7 @@
-"""Ten stacks with `every: 15m` on two workers, for a week."""
+"""Ten stacks with `every: 15m` on two workers, for a week.
+
+The week has 6,700 backups. To keep them cheap, each stack but the first has one service, and jobs are polled rarely.
+"""
 
 from collections import Counter
 from dataclasses import replace
@@ -6,6 +9,7 @@ from itertools import pairwise
 
 import pytest
 
+from skep.controller.backups import job_work, problems, restic_jobs
 from skep.model.backup_sets import SetReason
 from tests.sim.loop import as_test
 from tests.sim.sets.application import BACKUP, DRILL, Application
@@ -16,7 +20,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
 DAY_S = 86_400
 DAYS = 7
-STACKS = [f"shop{number}" for number in range(10)]
+STACKS = {
+    "store": ["data", "uploads"],
+    **{f"wiki{number}": ["uploads"] for number in range(2)},
+    **{f"blog{number}": ["data"] for number in range(7)},
+}
 
 
 class Site(Application):
@@ -26,7 +34,7 @@ class Site(Application):
         super().__init__(1, overview=True)
         self.ended = {}
         self.sim.receivers = (OPS,)
-        self.sim.resync_s = 900
+        self.sim.resync_s = 7200
         self.sim.node_endpoints["managers"] = "ssh://{hostname}"
         self.policy |= {"every": "15m", "while": "frozen"}
         self.use_recipe()
@@ -44,15 +52,19 @@ class Site(Application):
         await self.form_swarm()
         self.restic.add_secret(self.swarm)
         self.core.sets.records.listeners.append(self._note)
-        for name in STACKS:
+        del self.web["depends_on"]
+        services = {"data": ("db", self.db), "uploads": ("web", self.web)}
+        for name, volumes in STACKS.items():
             self.name = name
+            self.file["services"] = dict(services[volume] for volume in volumes)
+            self.file["volumes"] = {volume: {} for volume in volumes}
             await self.send()
-            while not self.serving(f"{name}_uploads"):
+            while not all(self.serving(f"{name}_{volume}") for volume in volumes):
                 await self.sim.clock.sleep(0.2)
             self.write(name)
 
     def write(self, stack: str) -> None:
-        for volume in (f"{stack}_uploads", f"{stack}_data"):
+        for volume in (f"{stack}_{name}" for name in STACKS[stack]):
             self.restic.write(self.home(volume).host, volume, self.sim.clock.wall_s())
 
     def _note(self, stack: str) -> None:
@@ -84,7 +96,7 @@ async def check_stack(site: Site, stack: str) -> None:
         BACKUP,
         DRILL,
     }
-    assert sum(transfer.kind is DRILL for transfer in good) == 2
+    assert sum(transfer.kind is DRILL for transfer in good) == 1 + ("data" in STACKS[stack])
     kept = Counter(backup.reason for backup in listed.sets)
     assert kept[SetReason.SCHEDULE] == DAYS
     assert 36 <= kept[SetReason.FREQUENT] <= 50
@@ -104,6 +116,7 @@ async def live_a_week() -> None:
             sizes.append(await site.stored_bytes())
             print(f"day {day + 1}: {len(site.ended)} transfers, {sizes[-1]} bytes in the store", flush=True)
             assert told(site) == []
+            assert not [transfer for transfer in site.ended.values() if transfer.error]
             assert not site.sim.world.violations
         events = Counter(event.reason for event in await site.core.status.events(0, 0))
         print(events)
@@ -117,4 +130,8 @@ async def live_a_week() -> None:
         await site.life.kill()
 
 
-test_a_week_has_its_nightly_work_and_no_alert = as_test(live_a_week, (DAYS + 1) * DAY_S)
+def test_a_week_has_its_nightly_work_and_no_alert(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(job_work, "POLL_MIN_S", 2.0)
+    monkeypatch.setattr(restic_jobs, "POLL_MIN_S", 2.0)
+    monkeypatch.setattr(problems, "PAUSE_S", 120.0)
+    as_test(live_a_week, (DAYS + 1) * DAY_S)()

@@ -222,7 +222,8 @@ class TransferDriver:
         if after and not after.transfer.is_active:
             if not transfer.stack:
                 await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
-            self._cluster_volumes.clusters.announce(transfer.cluster)  # a group may have waited for one of its nodes
+            if not stored.is_frequent:  # a group may have waited for one of its nodes
+                self._cluster_volumes.clusters.announce(transfer.cluster)
         elif after and after.transfer.step is not transfer.step:
             log.info("transfer", volume=transfer.volume, kind=transfer.kind.value, step=after.transfer.step.value)
         return bool(waits)

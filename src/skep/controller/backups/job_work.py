@@ -33,6 +33,7 @@ class JobWork(Generic[Stored]):
     progress_s: when the transfer last made progress.
     doubted: by job, when a request to create it may last have been sent without a response.
     refused: the jobs that could not be created, with their outcomes.
+    lowered: the jobs whose priority was lowered.
     """
 
     stored: Stored
@@ -43,6 +44,7 @@ class JobWork(Generic[Stored]):
     progress_s: float = 0.0
     doubted: dict[str, float] = field(default_factory=dict)
     refused: dict[str, JobState] = field(default_factory=dict)
+    lowered: set[str] = field(default_factory=set)
 
     def since(self, then_s: float) -> float:
         return self.clock.monotonic_s() - then_s

@@ -1,7 +1,7 @@
 """Finds the volumes and stacks that have a backup policy, from the store alone."""
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
@@ -32,6 +32,9 @@ class Policies:
         """The workloads that have a volume with a policy of its own."""
         self._found: Mapping[str, CoveredVolume] | None = {}
         """The result of `all`, or None if it is outdated."""
+        self._covered: Mapping[str, CoveredStack] = {}
+        self._covered_from: object = None
+        """The last result of `stacks` without options, and its inputs. Each step of a transfer asks for it again."""
         self.listeners: list[Callable[[], None]] = []
         catalog.listeners.append(self._spec_changed)
 
@@ -83,6 +86,22 @@ class Policies:
         if self._stacks or only:
             documents = [document for document in await self._catalog.list() if not document.fault]
         clusters = {place.key: place.cluster for place in self._topology.places(documents)}
+        if declared or only:
+            return await self._find_stacks(documents, clusters, declared=declared, only=only)
+        used = {
+            cluster
+            for key, cluster in clusters.items()
+            if cluster and key.kind is Kind.STACK and key.name in self._stacks
+        }
+        inputs = (documents, clusters, [dict(await self._pins.stored(cluster)) for cluster in sorted(used)])
+        if inputs != self._covered_from:
+            self._covered = await self._find_stacks(documents, clusters)
+            self._covered_from = inputs
+        return self._covered
+
+    async def _find_stacks(
+        self, documents: Sequence[SpecDocument], clusters: Mapping[Key, str], *, declared: bool = False, only: str = ""
+    ) -> Mapping[str, CoveredStack]:
         specs = [spec_of(document.spec) for document in documents if not document.removed]
         found = {}
         for document in documents:

@@ -13,6 +13,7 @@ from skep.controller.sets.downloads import Downloads
 from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.dump_spaces import DumpSpaces
 from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.priorities import JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner
 from skep.controller.sets.sweeps import ScratchSweeper
 from skep.controller.sets.transfers import StackTransfers
@@ -40,8 +41,9 @@ class SetFeature(Feature):
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
         )
         scratch = ScratchCleaner(core.jobs, core.node_engines.if_known, core.helper_image, clock)
+        priorities = JobPriorities(core.jobs, core.node_engines.if_known)
         self._driver = StackTransferDriver(
-            plans, app_jobs, scratch, builds.backups.follow, core.event_log, clock, supervisor
+            plans, app_jobs, scratch, priorities, builds.backups.follow, core.event_log, clock, supervisor
         )
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)

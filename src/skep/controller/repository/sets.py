@@ -93,7 +93,7 @@ class StackTransferRecords:
 
     def _with_progress(self, transfer: StackTransfer) -> StackTransfer:
         """Add the progress from `show`, unless that is of another transfer or step."""
-        shown = self._progress.get(transfer.stack)
+        shown = self._progress.get(transfer.stack) if transfer.is_active else None
         if shown is None or (shown.id, shown.step) != (transfer.id, transfer.step):
             return transfer
         return replace(transfer, message=shown.message, bytes_done=shown.bytes_done, bytes_total=shown.bytes_total)

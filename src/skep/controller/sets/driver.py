@@ -21,6 +21,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.sets.app_jobs import HELPER, AppJobs
 from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.priorities import AFTER_S, JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, JobState, Order
@@ -51,6 +52,7 @@ class StackTransferDriver:
         planner: StackTransferPlanner,
         app_jobs: AppJobs,
         scratch: ScratchCleaner,
+        priorities: JobPriorities,
         follow_builds: Callable[[StoredStackTransfer], JobState],
         event_log: EventLog,
         clock: Clock,
@@ -59,6 +61,7 @@ class StackTransferDriver:
         self._planner = planner
         self._app_jobs = app_jobs
         self._scratch = scratch
+        self._priorities = priorities
         self._follow_builds = follow_builds
         self._event_log = event_log
         self._clock = clock
@@ -154,6 +157,16 @@ class StackTransferDriver:
             await self._replan(stored, facts.observed)
         else:
             await self._act(stored, work, facts)
+            if transfer.is_frequent and work.since(work.stage_s) >= AFTER_S:
+                await self._lower_priorities(stored, work)
+
+    async def _lower_priorities(self, stored: StoredStackTransfer, work: _Work) -> None:
+        """Let the services come before the jobs that dump or save."""
+        cluster = stored.transfer.cluster
+        names = [job_name(stored, step) for step in stored.running if step.kind in (StackStep.DUMP, StackStep.SAVE)]
+        if files := self._volume_transfers.find(cluster, stored.transfer.stack, stored.owner):
+            names += (job.name for job in files.jobs)
+        await self._priorities.lower(cluster, names, work.lowered)
 
     async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """Collect the states of the running steps' jobs, and read the stack if the decision depends on it.
@@ -247,7 +260,8 @@ class StackTransferDriver:
         if after and not after.transfer.is_active:
             if frequent.is_worth_an_event(after.transfer, self._records.of(before.stack)):
                 await self._event_log.announce(str(Key(Kind.STACK, before.stack)), *event_of(after.transfer))
-            self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
+            if not before.is_frequent:  # nothing waits for a backup that gives way
+                self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
 
