@@ -24,7 +24,7 @@ RESTORED = replace(RESTORE, state=TransferState.SUCCEEDED, ended_s=RESTORE.creat
 BACKED_UP = replace(RESTORED, kind=StackTransferKind.BACKUP, size_bytes=2**20, services=("shop_web",), outage_s=3.0)
 DRILLED = replace(RESTORED, kind=StackTransferKind.DRILL, proof=Proof.VERIFIED, restore_s=42.0)
 FAILED = replace(BACKED_UP, state=TransferState.FAILED, error="the dump is empty")
-SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedule")
+SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedule", uploaded_bytes=20 * 2**10)
 
 
 @pytest.mark.parametrize(

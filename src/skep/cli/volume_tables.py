@@ -154,7 +154,7 @@ def _saved_text(snapshot: View, moved_to: Mapping[str, str]) -> str:
 
 
 def sets(found: Sequence[View]) -> Table:
-    """A line for each set of a stack."""
+    """A line for each set of a stack. An older server does not send the uploaded bytes."""
     rows = tuple(
         (
             short_id(view["id"]),
@@ -165,10 +165,11 @@ def sets(found: Sequence[View]) -> Table:
             view["reason"],
             proof_text(view) if view["proof"] else "",
             ", ".join(part["volume"] + (" (dump)" if part["service"] else " (files)") for part in view["parts"]),
+            _size(view.get("uploadedBytes")),
         )
         for view in found
     )
-    return Table(("SET", "TIME", "SIZE", "REPOSITORY", "GENERATION", "REASON", "DRILL", "VOLUMES"), rows)
+    return Table(("SET", "TIME", "SIZE", "REPOSITORY", "GENERATION", "REASON", "DRILL", "VOLUMES", "UPLOADED"), rows)
 
 
 def proof_verb(proven: View) -> str:

@@ -44,6 +44,13 @@ def test_the_recorded_set_is_read_and_written_as_it_was() -> None:
     assert [*seal_tags(SET), f"skep.origin={SET.origin}"] == SEAL["tags"]
 
 
+def test_a_seal_tells_an_empty_upload_from_an_unknown_one() -> None:
+    parts = (replace(SET.parts[0], uploaded_bytes=7), replace(SET.parts[1], uploaded_bytes=0))
+    seal = {**SEAL, "tags": seal_tags(replace(SET, parts=parts))}
+    assert listing_of([DUMP, FILES, seal], "").sets[0].uploaded_bytes == 7
+    assert listing_of(RECORDED, "").sets[0].uploaded_bytes is None
+
+
 def test_unknown_tags_fields_and_snapshots_are_ignored() -> None:
     foreign = ({**TORN, "tags": tags} for tags in (None, ["skep.seal"], ["skep.part", "skep.volume=x"]))
     listing = retagged(lambda tags: f"mine,skep.new=1,{tags.replace('&bytes', '&new=1&bytes')}", *foreign)
@@ -86,7 +93,8 @@ def test_a_dump_without_a_seal_is_listed_and_is_no_set() -> None:
     part = replace(SET.parts[0], recipe="postgres/1")
     assert dump_tags(replace(SET, parts=(replace(part, snapshot="", size_bytes=0),))) == DUMP_TAGS
     listing = listing_of([DESCRIBED, DESCRIBED, FILES], "")
-    assert listing.dumps == (replace(SET, parts=(part,), seals=(), dumps_only=True),)
+    listed = replace(part, uploaded_bytes=DUMP["summary"]["data_added_packed"])
+    assert listing.dumps == (replace(SET, parts=(listed,), seals=(), dumps_only=True),)
     assert listing.sets == ()
 
 

@@ -115,8 +115,15 @@ def _service_tags(backup: BackupSet) -> list[str]:
 
 def _part_tag(part: Part) -> str:
     dump = {"dumped_by": part.dumped_by, "volume_bytes": part.volume_bytes, "recipe": part.recipe}
+    uploaded = "" if part.uploaded_bytes is None else str(part.uploaded_bytes)  # as a text, so that 0 is written
     return _HOLDS_TAG + _query(
-        volume=part.volume, snapshot=part.snapshot, node=part.node, bytes=part.size_bytes, mount=part.mount, **dump
+        volume=part.volume,
+        snapshot=part.snapshot,
+        node=part.node,
+        bytes=part.size_bytes,
+        mount=part.mount,
+        **dump,
+        uploaded=uploaded,
     )
 
 
@@ -182,7 +189,9 @@ def _dump_of(entry: JsonObject, snapshot: Snapshot) -> BackupSet | None:
         return None
     bare = BackupSet(name.id, name.stack, 0.0, cluster=snapshot.cluster, origin=snapshot.origin, dumps_only=True)
     try:
-        backup = _with_manifest(bare, entry, snapshot=snapshot.id, bytes=str(snapshot.size_bytes))
+        backup = _with_manifest(
+            bare, entry, snapshot=snapshot.id, bytes=str(snapshot.size_bytes), uploaded=str(snapshot.added_bytes)
+        )
     except (KeyError, ValueError):
         return None
     return backup if all(part.is_dump for part in backup.parts) else None
@@ -279,6 +288,7 @@ def _part(fields: Mapping[str, str]) -> Part:
         int(fields.get("volume_bytes", 0)),
         fields.get("recipe", ""),
         mount=fields.get("mount", ""),
+        uploaded_bytes=int(fields["uploaded"]) if "uploaded" in fields else None,
     )
 
 

@@ -241,7 +241,7 @@ def _dump_manifest(stored: StoredStackTransfer, volume: str) -> BackupSet:
     """The description of a backup's set with only the dump of this volume, as it is known before that is saved."""
     backup = _manifest(stored)
     part = next(part for part in backup.parts if part.volume == volume)
-    return replace(backup, parts=(replace(part, snapshot="", size_bytes=0),))
+    return replace(backup, parts=(replace(part, snapshot="", size_bytes=0, uploaded_bytes=None),))
 
 
 def _manifest(stored: StoredStackTransfer) -> BackupSet:
@@ -258,6 +258,7 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
             sizes.get(part.volume, 0),
             part.recipe,
             mount=dict(stored.mount_points).get(part.volume, ""),
+            uploaded_bytes=stored.items_by_volume[part.volume].uploaded_bytes,
         )
         for part in transfer.parts
     )

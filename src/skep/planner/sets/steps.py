@@ -587,7 +587,7 @@ def _after_success(
         if not outcome.size_bytes:
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
         item = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
-        stored = _with_item(stored, item)
+        stored = _with_item(stored, replace(item, uploaded_bytes=outcome.added_bytes))
         stored = _warned(stored, _shrunk_dump(stored, step.volume, facts.last_dumps.get(step.volume)))
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
