@@ -52,6 +52,8 @@ def restore(
     Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
     the services run. Then it stops them, saves the current data, and starts them when all volumes are back.
 
+    If the policy has `every`, replacing data needs --at, because the newest backup may hold the accident.
+
     With SERVICE, only the volumes that it writes go back, and only their users and dependants stop. This also takes a
     backup that has only dumps, such as one from before a release.
 

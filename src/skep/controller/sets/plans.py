@@ -28,7 +28,7 @@ from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferR
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.model.undone_jobs import RestoredBackup
-from skep.planner.backups import database_files
+from skep.planner.backups import choices, database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
@@ -177,8 +177,14 @@ class StackTransferPlanner:
         backup = known_set
         warnings: list[str] = []
         notes: list[str] = []
+        listing = None
+        owner = observed.stack
         if backup is None:
-            backup, warnings, notes = await self._choose_set(request, stored.transfer, observed)
+            if request.source_stack:
+                owner = await self.owner_of_sets(request.source_stack, owner.cluster)
+            last_good = self.records.document(owner.name).last_good  # read first: the listing may lack a later one
+            listing = await self._offered_sets(request, stored.transfer.repository, observed)
+            backup, warnings, notes = self._choose_set(request, stored.transfer, owner, listing, last_good)
         if request.source_stack:
             backup, left_out = other_stacks.translated(backup, observed.stack)
             warnings += () if request.selected else left_out
@@ -191,6 +197,9 @@ class StackTransferPlanner:
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
+        is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild
+        if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
+            raise choice.refusal_without_at(listing, backup, stored.transfer.created_s)
         return await self._with_undone_jobs(stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks)), backup)
 
     async def _with_undone_jobs(
@@ -302,23 +311,28 @@ class StackTransferPlanner:
         sizes = {volume: space.size_bytes for volume, space in measured if isinstance(space, Space)}
         return dumps_only.why_slow(dumps_only.copy_duration_s(sizes, last_good, plan.view.repository))
 
-    async def _choose_set(
-        self, request: StackTransferRequest, transfer: StackTransfer, observed: StackObservation
-    ) -> tuple[BackupSet, list[str], list[str]]:
-        """Choose the set that a restore or drill reads. Also returns warnings and notes on other sets."""
-        stack = observed.stack
-        repository = transfer.repository
-        now_s = transfer.created_s
-        if request.source_stack:
-            stack = await self.owner_of_sets(request.source_stack, stack.cluster)
-        last_good = self.records.document(stack.name).last_good
-        listing = await self.listing(observed, repository, stack.name)
+    async def _offered_sets(
+        self, request: StackTransferRequest, repository: str, observed: StackObservation
+    ) -> Listing:
+        """List the sets among which a restore or drill chooses."""
+        listing = await self.listing(observed, repository, request.source_stack)
         if isinstance(listing, JobFailure):
             raise _listing_error(repository, listing)
         if request.source_stack:
             listing = other_stacks.offered_to(listing, request.stack)
-        if request.selected:
-            listing = selection.candidates(listing, request, observed.stack)
+        return selection.candidates(listing, request, observed.stack) if request.selected else listing
+
+    def _choose_set(
+        self,
+        request: StackTransferRequest,
+        transfer: StackTransfer,
+        stack: CoveredStack,
+        listing: Listing,
+        last_good: StackTransfer | None,
+    ) -> tuple[BackupSet, list[str], list[str]]:
+        """Choose the set of `stack` that a restore or drill reads. Also returns warnings and notes on other sets."""
+        repository = transfer.repository
+        now_s = transfer.created_s
         wants_newest = not (request.set_id or request.at_s)
         if request.kind is DRILL and wants_newest:
             listing = choice.for_drill(listing, last_good.set_id if last_good else "", now_s)
@@ -326,8 +340,10 @@ class StackTransferPlanner:
         is_last_good_here = last_good is not None and last_good.repository == repository
         if request.kind is DRILL and wants_newest:
             plans.require_newest(listing, backup, last_good if is_last_good_here else None)
-        if request.kind is DRILL or request.set_id:
+        if request.kind is DRILL:
             return backup, [], []
+        if request.set_id:
+            return backup, choice.newer_backup_warnings(listing, backup) if request.node else [], []
         if wants_newest:
             choice.require_past(listing, backup, now_s)
         warnings = choice.passed_over(listing, backup, request.at_s)

@@ -11,6 +11,7 @@ from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot
 from skep.model.sizes import size_text
+from skep.planner.backups.choices import choice_refusal
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.reports import ID_SHOWN, last_scheduled_notes
 
@@ -98,6 +99,27 @@ def require_past(listing: Listing, newest: BackupSet, now_s: float) -> None:
         own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
         whole = [backup for backup in own if backup.is_whole]
         raise future_refusal(f"stack {newest.stack}", whole, now_s, f"skep stack backups {newest.stack}")
+
+
+def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float) -> RefusedError:
+    """The refusal of a restore that may not take the newest set unasked."""
+    stack = newest.stack
+    whole = (backup for backup in sets_of(listing, newest.cluster, stack) if backup.is_whole)
+    own = (backup for backup in whole if backup.origin == newest.origin)
+    dumps = newer_dump_notes(listing, newest, when="alone")
+    return choice_refusal(f"stack {stack}", own, now_s, f"skep stack backups {stack}", dumps)
+
+
+def newer_backup_warnings(listing: Listing, chosen: BackupSet) -> list[str]:
+    """Name the newer backups, for the restore of a lost node by an ID.
+
+    Its command may come from an old alert. And the problem that advises the newer dumps ends with this restore.
+    """
+    newest = newest_set(listing, chosen.cluster, chosen.stack)
+    if newest is None or newest.time_s <= chosen.time_s:
+        return newer_dump_notes(listing, chosen)
+    warning = f"stack {newest.stack} has a newer backup, of {time_text(newest.time_s)}"
+    return [f"{warning}. To take it, use --at {newest.id[:ID_SHOWN]}", *newer_dump_notes(listing, newest)]
 
 
 def for_drill(listing: Listing, last_set_id: str, now_s: float) -> Listing:
