@@ -15,4 +15,5 @@ A due time is stored with its outcome before anything is created for it, so a cr
 loses it. Only a checkup, which can safely be repeated, is stored afterwards.
 
 `first_drills.py` has no schedule: it starts a drill as soon as a set of a new recipe or image exists.
+`frequent_backups.py` has none either: it starts the backups of `every` when no other work comes first.
 """

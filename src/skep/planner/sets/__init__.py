@@ -12,6 +12,7 @@ Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the sta
   `dumps_only.py` says when a backup does without the files.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
   `recipes.py` has skep's own commands for `x-skep.database`.
+- The backups of `every`: `frequent.py` has their times, and `frequent_problems.py` their alert.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
   which snapshots are forgotten.
 - For users: `reports.py` words steps and events, `problems.py` failures, `policy_checks.py` the effects of a new
