@@ -20,7 +20,7 @@ from tests.fakes.host_control import System
 from tests.fakes.kernel import QUICK, Faults, Kernel
 from tests.fakes.restic import FakeRestic
 
-WATCH, FREEZE, COMPARE, CLEAN = FreezeAction
+WATCH, FREEZE, COMPARE, SETTLE, CLEAN = FreezeAction
 DONE, DISTURBED, FAILED = FreezeState.DONE, FreezeState.DISTURBED, FreezeState.FAILED
 VOLUMES = "/var/lib/docker/volumes"
 
@@ -185,6 +185,17 @@ async def test_a_long_freeze_is_estimated_against_its_own_limit(bed, mib, is_fre
     assert report.long_freeze.file == "app db"
     assert report.long_freeze.size_bytes // 2**20 == mib
     assert report.long_freeze.seconds == pytest.approx(mib / 100, rel=0.05)
+
+
+async def test_a_host_vouches_only_for_a_parent_that_it_has_recorded(bed):
+    await bed.stage()
+    await bed.do(CLEAN)
+    parents = {"large": bed.owner, "small": "unknown"}
+    bed.owner = "next"
+    assert [*(await bed.do(WATCH, parents=parents)).changed_bytes] == ["large"]
+    bed.write("small", "new")
+    changed_bytes = (await bed.do(SETTLE)).changed_bytes
+    assert changed_bytes["small"] > changed_bytes["large"] == 0
 
 
 # --- Only on the real host

@@ -38,6 +38,18 @@ def _long_freeze(watched: Mapping[str, Content | None], now: Mapping[str, Conten
     return None
 
 
+@dataclass(frozen=True)
+class _Record:
+    repository: str
+    boot_id: str
+    content: Content
+
+
+def _changed_bytes(before: Content, now: Content) -> int:
+    """Each row stands for a file."""
+    return max(0, now.size_bytes - before.size_bytes)
+
+
 class FakeFreezer(FakeLogins):
     """Implements ports.Freezer. `System.freeze_faults` has the faults. A test that tears a staged copy writes to it."""
 
@@ -82,7 +94,34 @@ class FakeFreezer(FakeLogins):
                 host.volumes.pop(staged_name(owner, volume), None)
             backup.watched[volume] = self._restic.content(host, volume)
             self._restic.watched.add((host.name, volume))
-        return DONE
+        changes = {volume: self._vouch(host, system, order, volume) for volume in order.volumes}
+        return replace(DONE, changed_bytes={volume: size for volume, size in changes.items() if size is not None})
+
+    def _vouch(self, host: Host, system: System, order: FreezeOrder, volume: str) -> int | None:
+        """The bytes that differ from the parent, or None if the volume needs a full read."""
+        parent = order.parents.get(volume)
+        records = system.records.get(volume, {}).items()
+        kept = {owner: one for owner, one in records if owner == parent or one.repository != order.repository}
+        system.records[volume] = kept
+        now = self._record(host, system, order, volume)
+        if parent not in kept or kept[parent].boot_id != boot_id(host):
+            return None
+        before = kept[parent].content
+        return None if before.stamp == now.stamp and before != now else _changed_bytes(before, now)
+
+    def _record(self, host: Host, system: System, order: FreezeOrder, volume: str) -> Content:
+        content = self._restic.content(host, volume) or Content()
+        system.records.setdefault(volume, {})[order.owner] = _Record(order.repository, boot_id(host), content)
+        return content
+
+    def _settle(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+        changes = {}
+        for volume in order.volumes:
+            self._restic.watched.discard((host.name, volume))
+            if (now := self._restic.content(host, volume)) != backup.watched[volume]:
+                self._restic.put(host, volume, replace(now, stamp=next(self._restic.numbers)))
+            changes[volume] = _changed_bytes(backup.watched[volume], self._record(host, system, order, volume))
+        return replace(DONE, changed_bytes=changes)
 
     def _freeze(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
         now = {volume: self._restic.content(host, volume) for volume in order.volumes}
@@ -96,6 +135,7 @@ class FakeFreezer(FakeLogins):
             copy = replace(now[volume], stamp=next(self._restic.numbers))
             self._restic.put(host, staged_name(order.owner, volume), copy)
             backup.watched[volume] = copy
+            self._record(host, system, order, volume)
         if not any(writers(host, volume) for volume in staged):
             return replace(DONE, staged=staged, long_freeze=long_freeze)
         self._note("freeze", host)

@@ -57,6 +57,7 @@ class System:
     has_systemd: bool = True
     freeze_faults: list[FreezeReport] = field(default_factory=list)
     freezes: dict = field(default_factory=dict)
+    records: dict = field(default_factory=dict)
 
 
 def boot_id(host: Host) -> str:

@@ -110,7 +110,7 @@ class SimRepository:
 class FakeRestic:
     """`calls` has the host's name and the arguments of each job that has started.
 
-    open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that reads every file.
+    open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that has --force or --parent.
     delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
     watched: the hosts and volumes of frozen backups. Only a write tears their copy, and not the mere run of a writer.
@@ -344,9 +344,13 @@ class _Job:
         yield from self._open_locked(exclusive=False)
         before = content = self._content()
         parents = [one.content for one in self.repository.snapshots if (one.hostname, one.path) == (host, self.path)]
+        if named := self.options.get("--parent"):
+            if (parent := self._find(named)) is None:
+                raise _ExitError(1, f"failed to load snapshot {named[:8]}: <snapshot/{named[:10]}> does not exist")
+            parents = [parent.content]
         if not force and parents and parents[-1].stamp == content.stamp:
             content = parents[-1]
-        is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force)
+        is_shared = yield from self._copy(content.size_bytes, "bytes_done", reads_all=force or bool(named))
         is_shared &= (self.host.name, self.volume) not in self.restic.watched
         is_partial = self.volume in self.restic.unreadable
         content = replace(content, torn=content.torn or is_shared or is_partial or self._content() != before)

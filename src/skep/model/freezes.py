@@ -1,6 +1,7 @@
 """The work that a node's host does for a backup `while: frozen`. `planner/backups/freezes.py` explains it."""
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from skep.model.app_jobs import scratch_name
@@ -26,13 +27,15 @@ class FreezeAction(StrEnum):
     """The actions of one attempt in their order, and the clean-up after the last attempt."""
 
     WATCH = "watch"
-    """Remove earlier staged copies of the volumes, and begin to notice changes."""
+    """Remove earlier staged copies of the volumes, begin to notice changes, and vouch for their parents."""
     FREEZE = "freeze"
     """Freeze the writers of the volumes that have changed since, stage a copy of each, and thaw."""
     COMPARE = "compare"
     """Check that the staged copies are still as they were at the freeze."""
+    SETTLE = "settle"
+    """In place of those two, once the writers have stopped: give each changed file a ctime that its draft lacks."""
     CLEAN = "clean"
-    """Remove the staged copies, and all other files of the backup."""
+    """Remove the staged copies, and all other files of the backup but its records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,7 @@ class FreezeOrder:
     owner: the backup's unique ID, of letters and digits.
     attempt: counts from 1.
     stages_all: a freeze also stages the volumes that have not changed.
+    parents: by volume, the owner of its parent. A watch drops the other records of that volume and `repository`.
     is_frequent: the freeze has the shorter limit, and the scans around it have a low priority.
     is_last: a spoiled attempt is not repeated, so a freeze copies whole volumes as far as they fit.
     """
@@ -53,6 +57,8 @@ class FreezeOrder:
     stages_all: bool = False
     is_frequent: bool = False
     is_last: bool = False
+    repository: str = ""
+    parents: Mapping[str, str] = field(default_factory=dict)
 
 
 class FreezeState(StrEnum):
@@ -92,6 +98,8 @@ class FreezeReport:
 
     staged: the volumes that a freeze has staged. The others did not change between the watch and the thaw.
     frozen_s: how long the writers were frozen.
+    changed_bytes: by volume, the size of the files that differ from the parent at a watch, or from the draft in a stop.
+        The host vouches for all other files. A volume that is missing needs a full read.
     """
 
     state: FreezeState
@@ -99,6 +107,7 @@ class FreezeReport:
     staged: tuple[str, ...] = ()
     frozen_s: float = 0.0
     long_freeze: LongFreeze | None = None
+    changed_bytes: Mapping[str, int] = field(default_factory=dict)
 
 
 def staged_name(owner: str, volume: str) -> str:

@@ -141,7 +141,7 @@ class Lock:
 class Backup:
     """Save a draft. Ends with its `Snapshot`.
 
-    read_all: read every file, whatever its times say. A draft may be confirmed or sealed only with this, or `draft`.
+    read_all: read every file, whatever its times say. A draft may be confirmed or sealed only with this, or `parent`.
     part_of: the draft belongs to this set, and needs neither `Confirm` nor `Discard`.
     dump_of: in a set, `volume` is a scratch volume with the dump that stands for this one.
     is_replaced: the data is about to be overwritten. Its snapshot is no draft, so that a restore needs no `Confirm`,
@@ -151,8 +151,8 @@ class Backup:
     old_node: the name of the node, if the data is its old copy. That also counts as replaced.
     manifest: the set of a dump, with that part alone. The dump's tags record it, so that it is usable without a seal.
     staged: the scratch volume with a staged copy of `volume`, which is read in its place.
-    draft: the snapshot that has read all files before they were staged. Their ctimes have changed since, so a file is
-        read again only if its inode, size or mtime differs.
+    parent: the snapshot that supplies each file whose inode, size, mtime and ctime are still the same.
+    ignores_ctime: the ctime does not count, because the links of a staged copy have changed it.
     """
 
     volume: str
@@ -165,7 +165,8 @@ class Backup:
     old_node: str = ""
     manifest: BackupSet | None = None
     staged: str = ""
-    draft: str = ""
+    parent: str = ""
+    ignores_ctime: bool = False
 
 
 @dataclass(frozen=True, slots=True)

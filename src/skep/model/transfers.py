@@ -67,13 +67,13 @@ class TransferStep(StrEnum):
     WATCH = "watch"
     """Have the hosts notice changes of the frozen volumes."""
     DRAFT = "draft"
-    """Copy every file of these volumes while the services run."""
+    """Copy these volumes while the services run."""
     FREEZE = "freeze"
     """Freeze the writers of the volumes that have changed, and stage copies on their disks."""
     STAGED_BACKUP = "staged-backup"
     """Take snapshots of the staged copies."""
     COMPARE = "compare"
-    """Check that the staged copies have not changed meanwhile."""
+    """Check that the staged copies have not changed meanwhile. In a stop, find the files that have."""
     WAIT = "wait"
     """Wait for the runs, jobs and releases that a stop would interrupt."""
     STOP = "stop"
@@ -305,6 +305,23 @@ class OldCopy:
 
 
 @dataclass(frozen=True, slots=True)
+class Parent:
+    """The snapshot of a frozen backup, from which the next one on this node may take the unchanged files.
+
+    owner: the ID of its backup, under which the host keeps its record.
+    full_read_s: the wall time of the last backup that has read every file.
+    changed_bytes: as in the `TransferItem` of its backup.
+    """
+
+    repository: str
+    node_id: str
+    snapshot: str
+    owner: str
+    full_read_s: float
+    changed_bytes: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class TransferRecord:
     """The record of a volume's transfers and copies, as readers get it from the store.
 
@@ -314,6 +331,7 @@ class TransferRecord:
     damage: why the pinned copy is half-restored, with the way out. Its services stay stopped while this is set.
     excused_s: the latest due time at which the volume had no data, because its service waited for a restore.
     unfrozen_due_s: the due time of the last scheduled backup that stopped the writers because it could not freeze them.
+    parents: at most one for each repository.
     unfrozen: the first and the last backup that could not freeze, since one that could. Frequent ones do not count.
     """
 
@@ -329,6 +347,7 @@ class TransferRecord:
     excused_s: float = 0.0
     unfrozen_due_s: float = 0.0
     unfrozen: tuple[Transfer, ...] = ()
+    parents: tuple[Parent, ...] = ()
 
     @property
     def active(self) -> Transfer | None:
@@ -360,6 +379,9 @@ class TransferItem:
     live_image, next_image: the image that this database's service has in the Swarm, and that of its next start.
     is_frozen: a backup freezes its writers for a moment if they change it, and does not stop them.
     is_staged: the present attempt of that backup has staged a copy of it.
+    is_watched: its host notices its changes, and records its snapshot. This may outlast a freeze that has failed.
+    parent: that of a frozen backup. `may_use_parent` is false if a full read is due, or the parent is gone.
+    changed_bytes: the size of the files that differed from the parent at the watch. None if the draft reads all files.
     is_running: a backup copies it while its writers run.
     uploaded_bytes: what the finished passes of a backup have added to the repository, drafts included.
 
@@ -405,6 +427,15 @@ class TransferItem:
     is_frozen: bool = False
     is_staged: bool = False
     uploaded_bytes: int = 0
+    is_watched: bool = False
+    parent: Parent | None = None
+    may_use_parent: bool = False
+    changed_bytes: int | None = None
+
+    @property
+    def used_parent(self) -> Parent | None:
+        """The parent of its draft: one that it may use, and for which the host has vouched."""
+        return None if self.changed_bytes is None else self.parent
 
     @property
     def is_stopped(self) -> bool:
@@ -427,6 +458,7 @@ class StackVolumesRequest:
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     selected: the services to whose volumes a restore is limited, by their short names.
     awaits_dumps: a backup begins beside the stack's dumps, and takes only drafts until they are written.
+    defers_full_read: a backup leaves the weekly read of all files to another one.
     is_frequent: as in `StoredTransfer`.
     """
 
@@ -447,6 +479,7 @@ class StackVolumesRequest:
     may_stop: bool = True
     selected: tuple[str, ...] = ()
     awaits_dumps: bool = False
+    defers_full_read: bool = False
     is_frequent: bool = False
 
     @property
@@ -500,6 +533,7 @@ class StoredJob:
 
     has_ended: its process was seen to end.
     is_sealed: it can never run again. It only keeps its name taken, so that no late request creates it anew.
+    parent: the snapshot from which a draft, or the pass of a stop, takes the unchanged files.
     """
 
     name: str
@@ -509,6 +543,7 @@ class StoredJob:
     snapshot: str = ""
     has_ended: bool = False
     is_sealed: bool = False
+    parent: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -682,6 +717,7 @@ class StoredTransfers:
     dependants: tuple[str, ...] = ()
     unfrozen_due_s: float = 0.0
     unfrozen: tuple[Transfer, ...] = ()
+    parents: tuple[Parent, ...] = ()
 
     def named(self, id: str) -> StoredTransfer | None:
         """The transfer with this ID, if it is still kept."""

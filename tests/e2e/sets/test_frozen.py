@@ -1,5 +1,6 @@
 """Backups with the default `while: frozen` on an installed host, under constant writes and under faults."""
 
+import json
 import re
 import tempfile
 from pathlib import Path
@@ -63,6 +64,12 @@ class Shop:
             assert Path(target, "shop_linked/idle/photo").read_text() == "photo\n"
             return [busy_writer.check(Path(target, volume)) for volume in VOLUMES]
 
+    def has_used_parents(self) -> bool:
+        """Whether each snapshot of the newest set names a parent, as none of a full read does."""
+        parts = json.loads(self.storage.restic("backups", "--no-lock", "snapshots", "--json", "--tag=skep.part"))
+        newest = next(tag for tag in parts[-1]["tags"] if tag.startswith("skep.set="))
+        return all("parent" in part for part in parts if newest in part["tags"])
+
     def check_host(self) -> None:
         assert paused(self.host) == []
         eventually(lambda: self.host.run(f"docker volume ls -qf name=scratch; ls {FREEZES}"), "turn.lock")
@@ -89,11 +96,12 @@ def shop(host_engine, tmp_path_factory):
 
 def test_sqlite_mmap_and_renames_are_intact_in_ten_rounds(shop: Shop) -> None:
     container = shop.container()
-    for _ in range(10):
+    for number in range(10):
         acknowledged = shop.round()
         shop.laptop.skep("stack", "backup", "shop", "--wait")
         linked, copied = shop.saved_rounds()
         assert acknowledged <= copied <= linked <= copied + 1
+        assert shop.has_used_parents() == (number > 0)
     assert shop.container() == container
     shop.check_host()
 
@@ -125,6 +133,7 @@ def test_a_freeze_that_takes_too_long_gives_way_to_a_stop(shop: Shop) -> None:
     assert done.returncode == 0
     assert "did not end within 9s" in done.stdout + done.stderr
     assert shop.container() not in ("", container)
+    assert shop.has_used_parents()
     assert min(shop.saved_rounds()) >= acknowledged
     shop.check_host()
 

@@ -59,6 +59,24 @@ async def test_a_frozen_backup_replaces_no_task_and_restores(app: Application) -
 
 
 @with_application
+async def test_backups_use_parents_until_a_restore_or_their_removal(app: Application) -> None:
+    async def reads_all(backup) -> bool:
+        app.restic.calls.clear()
+        assert (await backup).state == "succeeded"
+        return any("--force" in words for _, words in app.restic.calls if f"/volumes/{UPLOADS}" in words)
+
+    await open_frozen(app)
+    assert await reads_all(back_up_volume(app))
+    assert not await reads_all(app.do(BACKUP))
+    app.restic.repository.snapshots.clear()
+    assert await reads_all(app.do(BACKUP))
+    assert not await reads_all(back_up_volume(app))
+    await app.do(RESTORE, force=True)
+    assert await reads_all(app.do(BACKUP))
+    check_sets(app, 2)
+
+
+@with_application
 async def test_a_volume_that_does_not_change_needs_no_freeze(app: Application) -> None:
     app.file["volumes"]["pages"] = {}
     app.web["volumes"].append("pages:/pages")

@@ -327,8 +327,7 @@ class ResticJobs:
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
                 raise RejectedError(fault)
             network = networks[repository.network] if repository and repository.network else ""
-            action = inputs.order.action
-            is_urgent = action.read_all if isinstance(action, Backup | Restore) else isinstance(action, CopyVolume)
+            is_urgent = _may_be_in_outage(inputs.order.action)
             inputs = replace(inputs, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
         return Job(cluster, service_body(inputs, name, secrets, network))
 
@@ -379,6 +378,13 @@ class ResticJobs:
 async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[str, str], Mapping[str, str]]:
     """The IDs of a Swarm's secrets, and of its networks if the repository needs one, by name."""
     return await manager.secret_ids(), await manager.network_ids() if repository.network else {}
+
+
+def _may_be_in_outage(action: Action) -> bool:
+    """Whether services may be stopped while this runs."""
+    if isinstance(action, Backup):
+        return action.read_all or bool(action.parent)
+    return action.read_all if isinstance(action, Restore) else isinstance(action, CopyVolume)
 
 
 def _stored_labels(order: Order, place: _Place) -> dict[str, str]:

@@ -12,7 +12,7 @@ a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* desc
 - A backup is safe because each pass saves only a *draft*, a snapshot that is never restored. The last draft is
   *confirmed*, or tagged as a backup, only if the writers were seen stopped throughout its pass, unless the user asks
   for `while: running`. If the stop reaches its deadline, the backup fails and the writers start again.
-  `freezes.py` explains the backup `while: frozen`, which needs no stop.
+  `freezes.py` explains the backup `while: frozen`, which needs no stop, and `parents.py` which files it reads.
 - A restore is safe because it first reads the wanted snapshot, saves the current data (unless `--no-save`), and reads
   that back. A failure returns to the saved data. If it cannot, the copy stays marked, and no service starts on it.
 - A move is safe because it never writes the source. The pin moves only once the target is complete, and no job can

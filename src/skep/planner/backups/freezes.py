@@ -3,13 +3,17 @@
 One *attempt* has these steps:
 
 1. WATCH: each host begins to notice changes of its volumes.
-2. DRAFT: a job reads every file while the services run. For a volume that has not changed, that is the backup.
+2. DRAFT: a job saves the files while the services run. For a volume that has not changed, that is the backup.
+   `parents.py` says which files it reads.
 3. FREEZE: each host freezes the writers of its changed volumes, *stages* a copy of each on its own disk, and thaws.
 4. STAGED_BACKUP: a job saves each staged copy. It reads only the files that differ from the draft.
 5. COMPARE: a staged copy has hard links to the idle files. If any was written meanwhile, the attempt does not count.
 
 The volumes of a node are then as after a crash of their writers. If no attempt counts, the backup stops the writers
 if it `may_stop`, and otherwise fails.
+
+That stop has its own WATCH and DRAFT, since links have changed all ctimes. Once the writers have stopped, COMPARE has
+the hosts mark the files that have changed since, and BACKUP reads only those. If a host fails at this, it reads all.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -36,8 +40,12 @@ UNREACHABLE_S = 120.0
 ACTION_S = 900.0
 """The longest wait for an action on a host. It may scan millions of files, after the actions of other backups."""
 
+SETTLE_SHARE = 0.1
+"""The share of its limit that a stop spends waiting for the hosts. The rest is left for a read of all files."""
+
 _ATTEMPT = tuple(map(TransferStep, ("watch", "draft", "wait", "freeze", "staged-backup", "compare")))
 _STOP = tuple(map(TransferStep, ("first-backup", "wait", "stop", "backup", "start")))
+_WATCHED_STOP = tuple(map(TransferStep, ("watch", "draft", "wait", "stop", "compare", "backup", "start")))
 _RUNNING = (TransferStep.WAIT, TransferStep.BACKUP)
 
 ON_HOSTS = {
@@ -60,8 +68,12 @@ def copy_steps(items: Sequence[TransferItem]) -> tuple[TransferStep, ...]:
 
 
 def frozen_nodes(items: Sequence[TransferItem]) -> dict[str, str]:
-    """The names of the nodes that have frozen volumes, by ID."""
-    return {item.home_id: item.home for item in items if item.is_frozen}
+    """The names of the nodes that have frozen or watched volumes, by ID."""
+    return {item.home_id: item.home for item in items if _needs_host(item)}
+
+
+def _needs_host(item: TransferItem) -> bool:
+    return item.is_frozen or item.is_watched
 
 
 # --- Plans
@@ -109,7 +121,7 @@ def plan_lines(stored: StoredTransfer) -> Iterator[str]:
 
 def order_for(stored: StoredTransfer, node_id: str, action: FreezeAction) -> FreezeOrder:
     """The order of an action for one node. A volume whose draft has failed is staged even if it has not changed."""
-    items = [item for item in stored.items if item.is_frozen and item.home_id == node_id]
+    items = [item for item in stored.items if _needs_host(item) and item.home_id == node_id]
     volumes = tuple(item.volume for item in items)
     lacks_draft = action is FreezeAction.FREEZE and not all(item.snapshot for item in items)
     return FreezeOrder(
@@ -118,6 +130,8 @@ def order_for(stored: StoredTransfer, node_id: str, action: FreezeAction) -> Fre
         stored.attempt,
         volumes,
         stages_all=lacks_draft,
+        repository=stored.transfer.repository,
+        parents={item.volume: item.parent.owner for item in items if item.parent},
         is_frequent=stored.is_frequent,
         is_last=stored.attempt >= ATTEMPTS_MAX,
     )
@@ -127,6 +141,8 @@ def due_orders(stored: StoredTransfer) -> dict[str, FreezeOrder]:
     """The orders of the present step, by node ID."""
     if (action := ON_HOSTS.get(stored.transfer.step)) is None:
         return {}
+    if action is FreezeAction.COMPARE and has_given_way(stored):
+        action = FreezeAction.SETTLE
     items = [item for item in stored.items if item.is_staged or action is not FreezeAction.COMPARE]
     return {id: order_for(stored, id, action) for id in frozen_nodes(items)}
 
@@ -139,6 +155,7 @@ class HostsVerdict:
     why: str = ""
 
 
+_UNENDED = (FreezeState.RUNNING, FreezeState.UNREACHABLE)
 _PRECEDENCE = (
     FreezeState.RUNNING,
     FreezeState.FAILED,
@@ -180,13 +197,17 @@ def verdict_of(
 
 def begun_attempt(stored: StoredTransfer) -> StoredTransfer:
     """Enter WATCH: drop the snapshots of the last attempt, and note the nodes that will need a clean-up."""
-    items = (replace(item, snapshot="", is_staged=False) if item.is_frozen else item for item in stored.items)
+    items = (
+        replace(item, snapshot="", is_staged=False, is_watched=True, changed_bytes=None) if _needs_host(item) else item
+        for item in stored.items
+    )
     nodes = tuple(frozen_nodes(stored.items))
     return replace(stored.with_items(items), attempt=stored.attempt + 1, staged_on=nodes)
 
 
 def with_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
     """Note the volumes that the hosts have staged, their estimates and timeouts, and the longest freeze so far."""
+    stored = _with_vouched_parents(stored, reports)
     staged = {volume for report in reports.values() for volume in report.staged}
     stored = stored.with_items(
         replace(item, is_staged=True) if item.volume in staged else item for item in stored.items
@@ -201,19 +222,69 @@ def with_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) ->
     return replace(stored, transfer=replace(stored.transfer, frozen_s=frozen_s))
 
 
+def _with_vouched_parents(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
+    """After a watch, note the volumes whose drafts read only the changes."""
+    if stored.transfer.step is not TransferStep.WATCH:
+        return stored
+    changed = _changed_bytes(reports)
+    return stored.with_items(
+        replace(item, changed_bytes=changed.get(item.volume)) if item.may_use_parent else item for item in stored.items
+    )
+
+
+def _changed_bytes(reports: Mapping[str, FreezeReport]) -> dict[str, int]:
+    return {volume: size for report in reports.values() for volume, size in report.changed_bytes.items()}
+
+
 def with_next_attempt(stored: StoredTransfer) -> StoredTransfer:
     """Replace the rest of the present attempt by a new one."""
     return replace(stored, steps=(*_ATTEMPT, *_steps_after_attempt(stored)))
 
 
-def with_stop(stored: StoredTransfer) -> StoredTransfer:
-    """Replace the rest of the present attempt by a stop. Drafts serve as its first pass."""
-    has_drafts = all(item.snapshot for item in stored.items if item.is_frozen)
-    steps = (*(_STOP[1:] if has_drafts else _STOP), *_steps_after_attempt(stored))
-    items = (replace(item, is_frozen=False, is_staged=False) for item in stored.items)
-    return replace(stored.with_items(items), steps=steps)
-
-
 def _steps_after_attempt(stored: StoredTransfer) -> tuple[TransferStep, ...]:
     steps = stored.remaining_steps
     return steps[steps.index(TransferStep.COMPARE) + 1 :]
+
+
+# --- The stop in place of a freeze
+
+
+def with_stop(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
+    """Replace the rest of the present attempt by a stop. If the hosts cannot watch, drafts serve as its first pass."""
+    do_hosts_respond = not any(report.state in _UNENDED for report in reports.values())
+    can_watch = do_hosts_respond and stored.transfer.step is not TransferStep.WATCH
+    items = [replace(item, is_frozen=False, is_staged=False, is_watched=item.is_frozen) for item in stored.items]
+    if can_watch:
+        return replace(stored.with_items(items), steps=(*_WATCHED_STOP, *_steps_after_attempt(stored)))
+    has_drafts = all(item.snapshot for item in stored.items if item.is_frozen)
+    steps = (*(_STOP[1:] if has_drafts else _STOP), *_steps_after_attempt(stored))
+    return replace(stored.with_items(map(_unwatched, items)), steps=steps)
+
+
+def has_given_way(stored: StoredTransfer) -> bool:
+    """Whether a step on the hosts belongs to that stop, and not to an attempt."""
+    return not any(item.is_frozen for item in stored.items)
+
+
+def stop_awaits_hosts(stored: StoredTransfer, reports: Mapping[str, FreezeReport], now_s: float) -> bool:
+    """Whether such a step goes on. The stop can do without it, so it fails nothing."""
+    states = {report.state for report in reports.values()}
+    limit_s = ACTION_S if FreezeState.RUNNING in states else UNREACHABLE_S
+    if stored.is_halted:
+        limit_s = SETTLE_SHARE * stored.stop_s
+    return not states.isdisjoint(_UNENDED) and abs(now_s - stored.since_s) < limit_s
+
+
+def with_stop_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
+    """End such a step. The volumes for which it has not succeeded get a full read in the stop."""
+    stored = _with_vouched_parents(stored, reports)
+    if stored.transfer.step is TransferStep.WATCH:
+        nodes = {id for id, report in reports.items() if report.state is FreezeState.DONE}
+        watched = {item.volume for item in stored.items if item.home_id in nodes}
+    else:
+        watched = set(_changed_bytes(reports))
+    return stored.with_items(item if item.volume in watched else _unwatched(item) for item in stored.items)
+
+
+def _unwatched(item: TransferItem) -> TransferItem:
+    return replace(item, is_watched=False, changed_bytes=None)

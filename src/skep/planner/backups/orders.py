@@ -41,7 +41,15 @@ def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJo
     transfer = stored.transfer
     step = transfer.step
     name = f"skep-{transfer.kind}-{owner_of(stored)}-{serial}"
-    return StoredJob(name, step, item.volume, _job_node(stored, item), _job_snapshot(step, item))
+    node = _job_node(stored, item)
+    return StoredJob(name, step, item.volume, node, _job_snapshot(step, item), parent=_job_parent(step, item))
+
+
+def _job_parent(step: TransferStep, item: TransferItem) -> str:
+    """The ID of the snapshot for which the host has vouched: the parent for a draft, and the draft for a stop."""
+    if step is TransferStep.DRAFT and item.used_parent:
+        return item.used_parent.snapshot
+    return item.snapshot if step is TransferStep.BACKUP and item.is_watched else ""
 
 
 def _job_snapshot(step: TransferStep, item: TransferItem) -> str:
@@ -88,7 +96,7 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
 
 
 def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Action:
-    """The action of a job's step. Only a first pass, and that of a staged copy, may trust the times of files."""
+    """The action of a job's step. Only a first pass, and one with a parent, may trust the times of files."""
     transfer = stored.transfer
     volume = job.volume
     step = job.step
@@ -96,11 +104,13 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     if step is TransferStep.STAGED_BACKUP:
         action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored))
         action = replace(action, image=item.image, twin=item.twin)
-        action = replace(action, staged=staged_name(owner_of(stored), volume), draft=job.snapshot)
+        action = replace(action, staged=staged_name(owner_of(stored), volume), parent=job.snapshot, ignores_ctime=True)
     elif step is TransferStep.FIRST_SAVE:
         action = restic.Backup(volume)
     elif step in BACKUPS:
-        action = restic.Backup(volume, read_all=step is not TransferStep.FIRST_BACKUP, part_of=set_of(stored))
+        read_all = step is not TransferStep.FIRST_BACKUP and not job.parent
+        action = restic.Backup(volume, read_all=read_all, part_of=set_of(stored))
+        action = replace(action, parent=job.parent, ignores_ctime=step is TransferStep.DRAFT)
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
         action = replace(
             action, image=item.image, twin=item.twin, old_node=item.home if transfer.is_of_old_copy else ""

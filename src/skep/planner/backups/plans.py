@@ -55,6 +55,7 @@ from skep.planner.backups import freezes
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.database_files import with_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
+from skep.planner.backups.parents import with_parent
 from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, last_scheduled_notes, noun_and_name, subject_of
@@ -422,7 +423,7 @@ def new_transfer(
     )
     return StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
-        tuple(items),
+        tuple(with_parent(item, records[item.volume], bare.repository, bare.created_s) for item in items),
         route.on_swarm,
         steps_of(request.kind, item=first, saves=not request.no_save),
         since_s=bare.created_s,

@@ -24,6 +24,7 @@ from skep.model.transfers import (
     TransferStep,
 )
 from skep.planner.backups.observation import guarded_volumes, will_start
+from skep.planner.backups.parents import parents_after
 from skep.planner.backups.reports import ID_SHOWN, subject_of, undo_commands
 from skep.planner.backups.safeguards import writes_live_copy
 
@@ -51,6 +52,7 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
     if stored.transfer.is_of_old_copy:
         return _with_saved_copy(stored, item, document)
     document = _with_copy_state(stored, item, document)
+    document = replace(document, parents=parents_after(stored, item, document.parents))
     if stored.transfer.freeze_fault and stored.is_halted and stored.transfer.due_s:
         document = replace(document, unfrozen_due_s=stored.transfer.due_s)
     if stored.transfer.step is TransferStep.DONE:

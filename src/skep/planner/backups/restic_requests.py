@@ -1,7 +1,7 @@
 """Turns an order into the service or container that runs restic. `restic_output.py` reads what it prints.
 
 In the repository, a snapshot's host is its cluster's name, and its path is `/volumes/NAME`. So restic finds the parent
-of a pass by itself, and a restore of `/volumes` includes the owner and mode of the volume's top folder.
+of a first pass by itself, and a restore of `/volumes` includes the owner and mode of the volume's top folder.
 """
 
 from collections.abc import Mapping, Sequence
@@ -324,13 +324,11 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["idle"]
         case restic.Lock():
             return ["cat", "config"]
-        case restic.Backup(volume, read_all, part_of, dump_of):
+        case restic.Backup(volume, _, part_of, dump_of):
             of_set = set_tags(part_of) if part_of else ()
             of_content = dump_tags(action.manifest) if action.manifest else image_tags(action.image, action.twin)
             tags = own(dump_of or volume, _kind_saved_by(action), *of_set, *of_content)
-            force = ["--force"] if read_all else []
-            parent = ["--ignore-ctime", f"--parent={action.draft}"] if action.draft else []
-            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *force, *parent]
+            return ["backup", path_of(dump_of or volume, is_dump=bool(dump_of)), *tags, *_reading_options(action)]
         case restic.Seal(backup):
             tags = [f"--tag={tag}" for tag in (*seal_tags(backup), origin)]
             return ["seal", f"{SEALS}/{backup.stack}", host, "--force", *tags]
@@ -366,6 +364,14 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
             return ["measure", path_of(volume)]
         case _:
             assert_never(action)
+
+
+def _reading_options(backup: restic.Backup) -> list[str]:
+    """The options that decide which files a backup reads."""
+    if backup.read_all:
+        return ["--force"]
+    parent = [f"--parent={backup.parent}"] if backup.parent else []
+    return ["--ignore-ctime", *parent] if backup.ignores_ctime else parent
 
 
 def _restore_arguments(snapshot: str, folder: str, *, read_all: bool) -> list[str]:

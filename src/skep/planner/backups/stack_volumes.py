@@ -28,6 +28,7 @@ from skep.planner.backups import freezes, plans
 from skep.planner.backups.database_files import with_images
 from skep.planner.backups.dependency_order import in_start_order
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
+from skep.planner.backups.parents import with_parent
 from skep.planner.backups.reports import ID_SHOWN, describe_step
 from skep.planner.backups.safeguards import needs_saving
 from skep.planner.backups.steps import steps_of
@@ -217,6 +218,10 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         )
         for item in request.items
         if not (is_backup and item.is_dump)
+    )
+    items = tuple(
+        with_parent(item, records[item.volume], request.repository, now_s, defers_full_read=request.defers_full_read)
+        for item in items
     )
     transfer = Transfer(
         transfer_id(request.stack, request.id),

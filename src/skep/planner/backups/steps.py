@@ -39,7 +39,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import dependency_order, freezes, kills, safeguards
+from skep.planner.backups import dependency_order, freezes, kills, parents, safeguards
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
@@ -439,6 +439,8 @@ def _await_hosts(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """WATCH, FREEZE and COMPARE: wait for the hosts. Then go on, or make another attempt, or give the freeze up."""
     if obstacle := safeguards.node_obstacle(stored, _observation(facts)):
         return failed(stored, obstacle, facts.now_s)
+    if freezes.has_given_way(stored):
+        return _await_hosts_for_stop(stored, facts)
     verdict = freezes.verdict_of(stored, facts.reports, facts.now_s, facts.idle_s)
     if verdict.state is FreezeState.RUNNING:
         return Wait()
@@ -451,8 +453,16 @@ def _await_hosts(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         stored = _with_view(stored, freeze_fault=verdict.why)
         if not stored.may_stop:
             return failed(stored, verdict.why, facts.now_s)
-        stored = _with_warning(freezes.with_stop(stored), f"the backup needed a stop, because skep {verdict.why}")
+        stored = freezes.with_stop(stored, facts.reports)
+        stored = _with_warning(stored, f"the backup needed a stop, because skep {verdict.why}")
     return _next_step(stored, facts.now_s)
+
+
+def _await_hosts_for_stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
+    """WATCH and COMPARE for the stop in place of a freeze: wait a while for the hosts, and then go on in any case."""
+    if freezes.stop_awaits_hosts(stored, facts.reports, facts.now_s):
+        return Wait()
+    return _next_step(freezes.with_stop_reports(stored, facts.reports), facts.now_s)
 
 
 # --- Steps without jobs: loading dumps
@@ -683,7 +693,7 @@ def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
         TransferStep.KEEP: bool(item.saved),
         TransferStep.FIRST_RESTORE: bool(item.snapshot),
         TransferStep.FIRST_BACKUP: item.is_stopped,
-        TransferStep.DRAFT: item.is_frozen,
+        TransferStep.DRAFT: item.is_frozen or item.is_watched,
         TransferStep.STAGED_BACKUP: item.is_staged,
         # A stack has this step twice: for its stopped volumes, and then for its running ones.
         TransferStep.BACKUP: not transfer.stack or item.volume in guarded_volumes(stored),
@@ -835,11 +845,10 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
     cause = failure.cause
     if cause is Cause.NO_REPOSITORY and step in BACKUPS and not stored.has_repository:
         return _next_step(replace(stored, steps=(TransferStep.INIT, step, *stored.steps)), now_s)
-    if cause is Cause.INCOMPLETE and step in (TransferStep.FIRST_BACKUP, TransferStep.DRAFT):
-        # Files come and go while the services run. Without this pass, the next one reads them all.
+    if parents.may_have_lost_parent(job, cause):
+        return _with_item(stored, job.volume, snapshot="", may_use_parent=False, changed_bytes=None)
+    if _can_do_without(step, cause):
         return _with_item(stored, job.volume, is_done=True)
-    if cause in (Cause.INCOMPLETE, Cause.NO_VOLUME) and step is TransferStep.FIRST_SAVE:
-        return _with_item(stored, job.volume, is_done=True)  # without a draft, READ_BACK reads everything
     could_run_elsewhere = step in ON_REPOSITORY and bool(job.node) and stored.on_swarm  # these steps need no volume
     if cause in (Cause.NODE_DOWN, Cause.NOT_STARTED) and could_run_elsewhere:
         return replace(stored, is_anywhere=True)
@@ -850,6 +859,13 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
         stored = replace(stored, has_drafts=False)  # TIDY would fail too, and the next backup discards the drafts
     prefix = f"volume {job.volume}: " if stored.transfer.stack else ""
     return failed(stored, prefix + failure.message + failure_advice(stored.transfer, job.volume, cause), now_s)
+
+
+def _can_do_without(step: TransferStep, cause: Cause) -> bool:
+    """Whether a draft has failed only because files come and go while the services run. A later step then reads all."""
+    if step is TransferStep.FIRST_SAVE:
+        return cause in (Cause.INCOMPLETE, Cause.NO_VOLUME)
+    return cause is Cause.INCOMPLETE and step in (TransferStep.FIRST_BACKUP, TransferStep.DRAFT)
 
 
 def _should_retry(stored: StoredTransfer, job: StoredJob, cause: Cause, now_s: float) -> bool:

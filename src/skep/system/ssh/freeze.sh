@@ -3,7 +3,8 @@
 #
 #     freeze.sh ACTION ATTEMPT VOLUME...
 #
-# Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state.
+# Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state. After `watch`
+# and `settle`, it has VOLUME=BYTES for each volume of which restic needs to read only so much.
 # Before that, a freeze prints "estimate MS VOLUME FILES COPIED_KIB LARGEST_KIB LARGEST_FILE" for each changed volume.
 #
 # A staged copy has real copies of the *hot* files, which have changed since the watch began, and hard links to the
@@ -16,6 +17,7 @@ export LC_ALL=C
 readonly action=$1 attempt=$2 volumes=("${@:3}") work=$PWD
 readonly UNIT=skep-freeze.service
 readonly LABEL=skep.staged
+readonly LINE='%i:%s:%T@ %p\0' # a file in a list: its identity, and its path
 readonly INTERRUPTED=75 # the exit code of `stage` if a writer did not stay frozen
 
 readonly UNIT_SETTINGS=(
@@ -57,7 +59,7 @@ remove_staged() {
       [[ $(docker ps --all --quiet --filter "volume=$name") ]] || break
       sleep 0.25
     done
-    docker volume rm "$name" >/dev/null
+    remove_copy "$name"
   done
 }
 
@@ -123,7 +125,7 @@ require_same_epoch() {
 }
 
 watch() {
-  local volume folder
+  local volume folder changes=
   rm -rf volumes
   for volume in "${volumes[@]}"; do
     remove_staged --filter "label=$LABEL=$volume" # this changes ctimes, so it comes first
@@ -138,7 +140,8 @@ watch() {
   sleep 1 # some file systems have whole seconds
   # A write through mmap changes the ctime only if its page is clean. So the flush must follow the time stamp.
   sync --file-system volumes/*/live/
-  finish "done"
+  for volume in "${volumes[@]}"; do changes+=$(vouch_for_parent "$volume"); done
+  finish "done" "$changes"
 }
 
 # --- freeze
@@ -231,6 +234,16 @@ plan_extras() {
   done
 }
 
+# Excuses the links of a freeze, even if it broke off. Otherwise they would cost the next backup its parent.
+excuse_links() {
+  local volume marker=thawed.ms
+  [[ ! -e $attempt.staged ]] || marker=staged.time
+  for volume; do
+    [[ -e volumes/$volume/linked && -e $marker ]] || continue
+    excuse_new_links "$volume" "volumes/$volume/hot.lines" $marker
+  done
+}
+
 # Runs `stage` in a unit, so that systemd runs `thaw` in time, whatever becomes of this script and of skep.
 run_unit() {
   local code=0
@@ -241,6 +254,7 @@ run_unit() {
     --property "ExecStopPost=$BASH $work/freeze.sh end_freeze $attempt" "${UNIT_SETTINGS[@]}" \
     "$BASH" "$work/freeze.sh" stage "$attempt" "$@" 2>>unit.errors || code=$?
   if [[ -s running && -s frozen.ms && -s thawed.ms ]]; then frozen_ms=$(($(<thawed.ms) - $(<frozen.ms))); fi
+  excuse_links "$@"
   # systemd takes a death by SIGTERM for a success, so only the unit's last act is proof.
   [[ ! -e $attempt.staged ]] || return 0
   remove_staged --filter "label=$LABEL" # they may have filled the disk
@@ -248,6 +262,17 @@ run_unit() {
   ! has_timed_out || finish timed-out "staging $* did not end within ${seconds%.0}s"
   ((code != INTERRUPTED)) || finish disturbed "a writer was stopped or thawed during the freeze"
   finish disturbed "staging broke off$(tail -n 1 unit.errors | sed 's/^/: /')"
+}
+
+# Records a staged copy. Ends the action if restic would take the wrong content of any of its files from the draft.
+record_staged() {
+  local entry=volumes/$1
+  list_files "$entry/staged" "$entry/saved"
+  are_disjoint "$entry/saved" "$entry/doubted" || finish disturbed "a folder of volume $1 got its old name back"
+  # A copy can get the inode of a deleted file that had its size and mtime.
+  { [[ ! -e $entry/cold ]] || sort -z "$entry/cold"; } | comm -z -23 "$entry/saved" - >"$entry/copied"
+  are_disjoint "$entry/copied" "$entry/watched" || finish disturbed "a file of volume $1 was replaced by its like"
+  write_record "$1" "$entry/saved" staged.time
 }
 
 freeze() {
@@ -274,12 +299,11 @@ freeze() {
   for volume in "${skipped[@]}"; do
     is_unchanged "volumes/$volume" || finish disturbed "volume $volume changed during the freeze of the others"
   done
+  for volume in "${staged[@]}"; do record_staged "$volume"; done
   finish "done" "${staged[*]}"
 }
 
 # --- Inside the unit
-
-readonly IDENTITY='%i %s %T@ %p\0'
 
 stage_volume() (
   local entry=$work/volumes/$1
@@ -288,7 +312,9 @@ stage_volume() (
     cp --archive --reflink=auto . "$entry/staged/"
     return
   fi
-  find . -type f '(' "${HOT[@]}" -fprint0 "$entry/hot" -o -fprintf "$entry/cold" "$IDENTITY" ')'
+  find . -type f '(' "${HOT[@]}" -fprint0 "$entry/hot" -fprintf "$entry/hot.lines" "$LINE" \
+    -o -fprintf "$entry/cold" "$LINE" ')'
+  touch "$entry/linked"
   cp --archive --link . "$entry/staged/"
   xargs -0r cp --archive --reflink=auto --parents --remove-destination -t "$entry/staged/" <"$entry/hot"
   # That has changed the times of their folders.
@@ -375,6 +401,31 @@ watch_health() {
   done
 }
 
+# --- settle
+
+# Gives the changed files of a stopped volume a new ctime, and reports them. A write through mmap to a dirty page has
+# left the ctime that the draft has seen.
+settle_volume() {
+  local entry=$work/volumes/$1
+  shows_changes "$entry" || return 0
+  list_files "$entry/live" "$entry/saved"
+  list_files "$entry/live" "$entry/hot.lines" -cnewer "$work/watch.time"
+  comm -z -23 "$entry/saved" "$entry/hot.lines" >"$entry/idle"
+  are_disjoint "$entry/idle" "$entry/doubted" || return 0
+  cut -z -d ' ' -f 2- "$entry/hot.lines" | (cd "$entry/live" && xargs -0r touch -a -c)
+  touch settled.time
+  write_record "$1" "$entry/saved" settled.time
+  report_changes "$1" <"$entry/hot.lines"
+}
+
+settle() {
+  local volume changes=
+  for volume in "${volumes[@]}"; do changes+=$(settle_volume "$volume"); done
+  sync --file-system volumes/*/live/ # or else a power cut would bring the old ctimes back
+  require_same_epoch
+  finish "done" "$changes"
+}
+
 # --- compare and clean
 
 # Prints something for each linked file that was written after the freeze.
@@ -384,7 +435,7 @@ written_links() (
   local entry=$work/$1 file
   cd "$entry/staged"
   sort -z -o "$entry/cold" "$entry/cold"
-  find . -type f -printf "$IDENTITY" | sort -z | comm -z -23 "$entry/cold" - | tr -cd '\0' | tr '\0' x
+  find . -type f -printf "$LINE" | sort -z | comm -z -23 "$entry/cold" - | tr -cd '\0' | tr '\0' x
   find . -type f -cnewer "$work/staged.time" -print0 | while IFS= read -rd '' file; do
     if [[ $file -ef $entry/live/$file ]]; then echo x; fi
   done
@@ -405,6 +456,7 @@ compare() {
 
 clean() {
   remove_staged --filter "label=$LABEL"
+  drop_old_records
   rm -rf "$work"
   find "${work%/*}" -mindepth 1 -maxdepth 1 -type d -mtime +30 -exec rm -rf {} + # of backups that skep has forgotten
 }
@@ -418,6 +470,10 @@ take_turn() {
 
 case $action in
   stage | end_freeze | watch_health) ;;
-  *) take_turn ;;
+  *)
+    # shellcheck source=records.sh
+    source "$work/records.sh"
+    take_turn
+    ;;
 esac
 "$action"

@@ -30,6 +30,7 @@ WAIT_S = 2
 """How long a call waits for the end of its action."""
 
 _REPORT = re.compile(rf"({'|'.join(FreezeState)}) (\d+) ?(.*)")
+_CHANGES = re.compile(r"(\S+)=(\d+)")
 _ESTIMATE = re.compile(
     r"estimate (?P<ms>\d+) (?P<volume>\S+) (?P<files>\d+) (?P<copied>\d+) (?P<size>\d+) ?(?P<file>.*)"
 )
@@ -56,6 +57,7 @@ await
 require_folder
 output=$2.$1
 if [ ! -e $output ]; then
+    [ -e freeze.sh ] || printf %s "$records" >records.sh
     [ -e freeze.sh ] || {{ printf %s "$script" >script.new; mv script.new freeze.sh; }}
     setsid $launcher bash freeze.sh "$@" </dev/null >$output 2>&1 &
     await
@@ -82,8 +84,8 @@ class SshFreezer:
 
 
 @cache
-def _script() -> str:
-    return files(__package__).joinpath("freeze.sh").read_text()
+def _script(name: str) -> str:
+    return files(__package__).joinpath(name).read_text()
 
 
 def _settings(endpoint: str, order: FreezeOrder) -> str:
@@ -91,11 +93,14 @@ def _settings(endpoint: str, order: FreezeOrder) -> str:
     is_clean = order.action is FreezeAction.CLEAN
     variables = {
         "folder": f"{FREEZES}/{order.owner}",
-        "script": _script(),
+        "script": _script("freeze.sh"),
+        "records": _script("records.sh"),
         "launcher": _AT_LOW_PRIORITY if order.is_frequent and not is_clean else "",
         "without_folder": f"{FreezeState.DONE} 0" if is_clean else f"{FreezeState.DISTURBED} 0 its files are gone",
         "export DOCKER_HOST": f"unix://{ssh_target(endpoint).path or '/var/run/docker.sock'}",
         "export STAGED_PREFIX": staged_name(order.owner, ""),
+        "export REPOSITORY": order.repository,
+        "export PARENTS": " ".join(f"{volume}={owner}" for volume, owner in order.parents.items()),
         "export STAGES_ALL": "yes" if order.stages_all else "no",
         "export LIMIT_S": str(freeze_max_s(is_frequent=order.is_frequent)),
         "export STAGING_MS": str(round(1000 * staging_max_s(is_frequent=order.is_frequent))),
@@ -128,6 +133,8 @@ def _report(line: str) -> FreezeReport:
         return FreezeReport(FreezeState.DISTURBED, shortened(line, 600) or "its script was killed")
     state = FreezeState(found[1])
     frozen_s = int(found[2]) / 1000
-    if state is FreezeState.DONE:
-        return FreezeReport(state, staged=tuple(found[3].split()), frozen_s=frozen_s)
-    return FreezeReport(state, shortened(found[3], 600), frozen_s=frozen_s)
+    if state is not FreezeState.DONE:
+        return FreezeReport(state, shortened(found[3], 600), frozen_s=frozen_s)
+    staged = tuple(word for word in found[3].split() if "=" not in word)
+    changed_bytes = {volume: int(size) for volume, size in _CHANGES.findall(found[3])}
+    return FreezeReport(state, staged=staged, frozen_s=frozen_s, changed_bytes=changed_bytes)
