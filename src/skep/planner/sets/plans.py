@@ -108,6 +108,7 @@ def volumes_request(
         ignore_space=request.ignore_space,
         may_stop=request.may_stop and not request.never_stops,
         is_frequent=request.is_frequent,
+        defers_full_read=request.is_frequent or bool(transfer.release),
         selected=request.selected,
     )
 
