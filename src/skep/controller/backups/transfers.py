@@ -30,6 +30,7 @@ from skep.model.transfers import (
 )
 from skep.model.volumes import is_local
 from skep.planner.backups import database_files, old_copies, plans, safeguards, steps
+from skep.planner.backups.choices import needs_choice
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import old_copies_by_node, with_present_id, with_transfer
@@ -167,6 +168,9 @@ class Transfers:
         stored, version_notes = await self._check_versions(stored, request, read)
         stored, space_notes = plans.with_space(stored, (), spaces, ignore_space=request.ignore_space)
         plans.require_whole(stored)
+        is_chosen = bool(request.snapshot or request.at_s)
+        if not is_chosen and needs_choice(await self._policy(transfer.cluster, transfer.volume), stored.items):
+            raise plans.refusal_without_at(transfer, read[0])
         will_save = not request.no_save and any(item.must_save for item in stored.items)
         if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))

@@ -52,6 +52,7 @@ from skep.model.volumes import (
     without_pins,
 )
 from skep.planner.backups import freezes
+from skep.planner.backups.choices import choice_refusal
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.database_files import with_images, writing_image
 from skep.planner.backups.observation import TransferObservation, stopped_services
@@ -518,6 +519,13 @@ def with_snapshots(
         warning="; ".join(warnings),  # a script may never see the plan
     )
     return replace(stored, transfer=transfer), notes
+
+
+def refusal_without_at(transfer: Transfer, read: Mapping[str, Listing]) -> RefusedError:
+    """The refusal of a restore that may not take the newest snapshot unasked. `read` has its volume's listings."""
+    volume = transfer.volume
+    files = (backup for backup in _backups(transfer, _merged(read), 0.0) if backup.kind is not SnapshotKind.DUMP)
+    return choice_refusal(f"volume {volume}", files, transfer.created_s, f"skep volume history {volume}")
 
 
 def _matching_snapshot(transfer: Transfer, first: Snapshot, listed: Listing, at_s: float) -> Snapshot | None:
