@@ -199,7 +199,9 @@ def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) 
     assert "Warning: shop_files may start empty" in "".join(capsys.readouterr())
 
 
-def test_a_rebuild_names_the_command_that_loads_a_newer_dump(admin: Admin, capsys) -> None:
+@pytest.mark.parametrize("keys", [{}, {"every": "5m"}], ids=["nightly", "frequent"])
+def test_a_rebuild_names_the_command_that_loads_a_newer_dump(admin: Admin, capsys, keys: dict[str, str]) -> None:
+    admin.write_shop({"x-skep": {"backup": {"to": REPOSITORY.name, **keys}}})
     repository = admin.restic.repository
     repository.snapshots.remove(repository.tagged(SEAL_TAG)[-1])
     admin.rebuild()
