@@ -10,7 +10,10 @@ dump and the uploads as one snapshot, with a cache that it keeps. Both sides use
 serve restic` outside the Swarm. A first round creates it and fills the caches, and does not count. After each backup,
 plain restic must find all rows and files. skep's jobs are counted by the Swarm's events.
 
-Exits 1 when the limit is not held.
+A second part, `unchanged_files.py`, times a frozen backup beside `--unchanged-mb 5000` of unchanged files, against one
+without them. It needs twice that much disk. `--only small` or `--only unchanged` runs one part.
+
+Exits 1 when a limit is not held.
 """
 
 import argparse
@@ -32,6 +35,7 @@ from tests.e2e.world import World
 from tests.engines import postgres, restic
 from tests.engines.host import host_engine
 
+from bench import unchanged_files
 from bench.lab import MeasurementError, ask, run, timed, until
 from bench.move import IMAGE, Node, node_of
 from bench.table import Row, told
@@ -164,11 +168,8 @@ def jobs_since(shop: Shop, since_s: float) -> int:
     return sum(not name.startswith("skep-upkeep-") for name in names)
 
 
-def main() -> int:
-    """Measure both in turn, and say whether the limit holds."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
-    rounds = parser.parse_args().rounds
+def measure_small(rounds: int) -> Row:
+    """Measure skep and the backup by hand in turn."""
     ours = []
     theirs = []
     with deployed() as shop:
@@ -178,9 +179,23 @@ def main() -> int:
             theirs.append(measured(shop, by_hand, "/hand", "/hand").seconds)
             name = f"{number} of {rounds}" if number else "not counted"
             print(f"{name}: skep {ours[-1]:.2f} s with {backup.jobs} jobs, by hand {theirs[-1]:.2f} s", flush=True)
-    row = Row("a small backup of a stack", "s", statistics.median(ours[1:]), statistics.median(theirs[1:]), RATIO_MAX)
-    print(told([row]))
-    return 0 if row.held else 1
+    return Row("a small backup of a stack", "s", statistics.median(ours[1:]), statistics.median(theirs[1:]), RATIO_MAX)
+
+
+def main() -> int:
+    """Measure the chosen parts, and say whether their limits hold."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--only", choices=("small", "unchanged"))
+    parser.add_argument("--unchanged-mb", type=int, default=5000)
+    options = parser.parse_args()
+    rows = []
+    if options.only != "unchanged":
+        rows.append(measure_small(options.rounds))
+    if options.only != "small":
+        rows.append(unchanged_files.measure(options.rounds, options.unchanged_mb))
+    print(told(rows))
+    return 0 if all(row.held for row in rows) else 1
 
 
 if __name__ == "__main__":
