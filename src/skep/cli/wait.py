@@ -237,6 +237,9 @@ AT_REST = ("Ready", "Stopped")
 DATA_NOTICE = "DataNotRolledBack"
 """The type of the conditions about a release's data. A wait prints each once, at its end."""
 
+RELEASE_NOTICE = "BackupSkipped"
+"""The type of a condition that only the wait for that release prints."""
+
 NOT_YET_STABLE = "checking that it stays up"
 """The detail of an object that has only just become ready.
 
@@ -418,7 +421,8 @@ def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, View]) -> None
 
 def _data_notices(goal: Goal, view: View) -> list[str]:
     """The notices about the object's data that the command has not printed with its plan."""
-    messages = (condition["message"] for condition in view["conditions"] if condition["type"] == DATA_NOTICE)
+    types = (DATA_NOTICE, RELEASE_NOTICE) if goal.is_release else (DATA_NOTICE,)
+    messages = (condition["message"] for condition in view["conditions"] if condition["type"] in types)
     return [f"{goal.key}: {plain(message)}" for message in messages if message not in goal.told]
 
 

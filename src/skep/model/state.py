@@ -552,6 +552,8 @@ class ConditionType(StrEnum):
     """A new volume has started empty, and its repository could not be asked for earlier backups."""
     DATA_NOT_ROLLED_BACK = "DataNotRolledBack"
     """A stack has returned to an earlier release, with the data that the later one left."""
+    BACKUP_SKIPPED = "BackupSkipped"
+    """A stack's release has gone ahead without the backup that its plan had announced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -673,6 +675,7 @@ class Deploy:
     kept_jobs: the jobs that a rollback leaves alone, whatever their result. Once it has succeeded, the unfinished ones.
     changes_services: its plan creates, changes or removes a service.
     reruns: the jobs that it runs even if they are unchanged, because a restore has undone them.
+    why_no_backup: the reason why it went ahead without the backup that was due.
     """
 
     succeeded: bool = False
@@ -699,6 +702,7 @@ class Deploy:
     kept_jobs: tuple[str, ...] = ()
     changes_services: bool = False
     reruns: tuple[str, ...] = ()
+    why_no_backup: str = ""
 
 
 @dataclass(frozen=True, slots=True)

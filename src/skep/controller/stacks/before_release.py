@@ -17,15 +17,24 @@ from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
-from skep.planner.stacks.before_release import AFTER_FAILURE, WAY_PAST, backup_for, release_id, with_backup, with_set_of
+from skep.planner.stacks.before_release import (
+    AFTER_FAILURE,
+    WAY_PAST,
+    backup_for,
+    release_id,
+    why_skipped,
+    with_backup,
+    with_set_of,
+)
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
 
 _BACKING_UP = "backing up before the release"
+_SKIPPING = "skipping the backup before the release"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,10 +59,12 @@ class ReleaseBackups:
             failed = await self.requests.failed_release(document)
             if await self._wants_set(document, follows_failure=failed is not None):
                 if not deploy.backup_due:
-                    document = await self._store(document, replace(deploy, backup_due=True))
+                    document = await self._store(document, replace(deploy, backup_due=True, why_no_backup=""))
                 return await self._back_up(document, failed)
             if failed or deploy.backup_due:
-                await self._store(document, replace(with_set_of(deploy, failed or deploy), backup_due=False))
+                why = why_skipped(deploy, self._own_backup(document), follows_failure=failed is not None)
+                deploy = replace(deploy, backup_due=False, why_no_backup=why)
+                await self._store(document, with_set_of(deploy, failed or deploy))
         await self._cancel_outdated(document)
         self._passed[document.key.name] = release_id(document.history[0])
         return OPEN
@@ -61,7 +72,7 @@ class ReleaseBackups:
     async def _wants_set(self, document: SpecDocument, *, follows_failure: bool) -> bool:
         """Whether the deploy needs a backup. That can end while it is due, as when a user starts or stops a service."""
         deploy = current_deploy(document)
-        own = backup_for(document.history[0], self.transfers.records.of(document.key.name), self.clock.wall_s())
+        own = self._own_backup(document)
         if deploy.no_backup or (own and own.state is TransferState.SKIPPED):
             return False
         if deploy.backup_due and (policy := policy_of(document)) and policy.before_release != AUTO:
@@ -69,6 +80,9 @@ class ReleaseBackups:
         if await self.requests.forbids_set(document, follows_failure=follows_failure):
             return False
         return deploy.backup_due or await self.requests.needs_set(document)
+
+    def _own_backup(self, document: SpecDocument) -> StackTransfer | None:
+        return backup_for(document.history[0], self.transfers.records.of(document.key.name), self.clock.wall_s())
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> SpecDocument:
         return await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)
@@ -88,11 +102,11 @@ class ReleaseBackups:
 
         `failed` is the release that this deploy fixes, if any.
         """
-        record = self.transfers.records.of(document.key.name)
-        revision = document.history[0]
-        if (transfer := backup_for(revision, record, self.clock.wall_s())) is None:
+        if (transfer := self._own_backup(document)) is None:
             return await self._start(document, follows_failure=failed is not None)
-        if transfer.is_active or transfer.state is TransferState.SKIPPED:  # after a skip, the next call opens the gate
+        if transfer.state is TransferState.SKIPPED:
+            return Gated(_SKIPPING)  # the next call opens the gate
+        if transfer.is_active:
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
         if transfer.state is not TransferState.SUCCEEDED:
             return _held(document, transfer.error or transfer.message or f"it was {transfer.state}")
@@ -115,11 +129,11 @@ class ReleaseBackups:
                 await self.transfers.limit_wait(request, follows_failure=follows_failure)
             return Gated(waiting)
         try:
-            await self.transfers.start(request)
+            transfer = await self.transfers.start(request)
         except (NotFoundError, RefusedError) as error:
             waiting = await self._wait_for_other(stack)  # another transfer may have begun meanwhile
             return Gated(waiting) if waiting else _held(document, str(error))
-        return Gated(_BACKING_UP)
+        return Gated(_SKIPPING if transfer.state is TransferState.SKIPPED else _BACKING_UP)
 
     async def _wait_for_other(self, stack: str) -> str:
         """Describe the wait for another transfer of the stack's data, if there is one."""

@@ -395,6 +395,7 @@ class StackReconciler:
         facts = StackFacts(
             gated=Gated(gated.hold if generation == document.generation else "", deploy.held),
             data_note=deploy.data_note,
+            why_no_backup=deploy.why_no_backup,
             backup_note=saved_note(deploy),
             jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),

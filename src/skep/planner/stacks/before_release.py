@@ -97,7 +97,7 @@ def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str],
         return f"{whole}. Its files are left out if their writers cannot be frozen" if scope.freezes else whole
     condition = "if that stops nothing and should take under a minute"
     if not scope.dumps:
-        return f"{whole}, {condition}"
+        return f"{whole}, {condition}. Otherwise the release takes no backup"
     dumps = f"the dump of {', '.join(scope.dumps)} is first saved to {policy.to}, {cause}"
     if follows_failure or scope.stops:
         why = AFTER_FAILURE if follows_failure else f"that would stop {', '.join(scope.stops)}"
@@ -139,6 +139,15 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
         return None
     is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
     return last if is_inherited or (own and own.id == last.id) else None
+
+
+def why_skipped(deploy: Deploy, backup: StackTransfer | None, *, follows_failure: bool) -> str:
+    """Why a deploy goes ahead without its `backup`, or "" if none was due or its user has waived it."""
+    if deploy.no_backup or not deploy.backup_due:
+        return deploy.why_no_backup
+    if backup and backup.state is TransferState.SKIPPED:
+        return backup.error or backup.message
+    return AFTER_FAILURE if follows_failure else "that would have stopped services"
 
 
 def with_set_of(deploy: Deploy, earlier: Deploy) -> Deploy:

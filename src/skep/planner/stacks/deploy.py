@@ -171,7 +171,7 @@ class StackFacts:
     conditions: those of the previous plan, if it was for this generation.
     removed_elsewhere: the services that another tool has removed during this generation.
     vanished: the reason to wait if another tool has removed all of them at once.
-    data_note: as in `Deploy`.
+    data_note, why_no_backup: as in `Deploy`.
     backup_note: names the backup from before the release, or says that there is none.
     jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
@@ -193,6 +193,7 @@ class StackFacts:
     vanished: str = ""
     gated: Gated = OPEN
     data_note: str = ""
+    why_no_backup: str = ""
     backup_note: str = ""
     jobs_note: str = ""
     trial: Trial = Trial()
@@ -508,6 +509,11 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     if facts.data_note:
         kind = ConditionType.DATA_NOT_ROLLED_BACK
         yield Condition(kind, True, kind.value, facts.data_note)
+    if facts.why_no_backup:
+        kind = ConditionType.BACKUP_SKIPPED
+        yield Condition(
+            kind, True, kind.value, f"no backup was taken before this release, because {facts.why_no_backup}"
+        )
     if facts.jobs_note:
         yield Condition(ConditionType.DRIFTED, True, JOBS_UNDONE, facts.jobs_note)
     yield from _restored_conditions(facts)
