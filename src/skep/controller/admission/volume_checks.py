@@ -21,13 +21,15 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, Node
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.remarks import Remark, as_notes
+from skep.model.remarks import Remark, as_notes, as_warnings
 from skep.model.restic import Repository
 from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
+from skep.planner.backups.expected_stops import stop_warnings
+from skep.planner.backups.members import members_of
 from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.policy_checks import (
@@ -198,7 +200,7 @@ class VolumeChecks:
         return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
-        """Return the notes about data for each object's plan. They repeat nothing that was true of the stored spec."""
+        """Return the notes about data for each object's plan. Only that of an expected stop comes in each plan."""
         found = {}
         read = await self._clusters(requests)
         for request, cluster in read:
@@ -207,8 +209,20 @@ class VolumeChecks:
                 notes += as_notes(await self._access_notes(request, cluster))
             if cluster.pins_volumes:
                 notes = (*as_notes(await self._pin_notes(request, cluster)), *notes)
-            found[request.key] = notes
+            found[request.key] = (*notes, *self._stop_warnings(request, cluster, _beside(cluster, read)))
         return found
+
+    def _stop_warnings(
+        self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
+    ) -> tuple[Remark, ...]:
+        """Warn if the request keeps `while: frozen` for a volume whose backups need a stop."""
+        whiles = {volume: policy.while_ for volume, policy in backup_policies(request.workloads).items()}
+        frozen = [volume for volume in whiles if whiles[volume] == "frozen"]
+        if policy := request.contents.backup:
+            facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites)
+            members = members_of(request.key.name, policy, facts.specs, facts.pins).members
+            frozen += (member.volume for member in members if member.while_ == "frozen")
+        return as_warnings(stop_warnings(self.pins.transfers.of(cluster.name, volume) for volume in frozen))
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Name the data that no pin protects, and the volumes that the request adds or drops."""

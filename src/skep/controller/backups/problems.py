@@ -17,6 +17,7 @@ from skep.model.overview import ProblemView
 from skep.model.schedules import ScheduleStart
 from skep.model.transfers import Transfer
 from skep.model.upkeep import UpkeepRecord
+from skep.planner.backups.expected_stops import stop_problems
 from skep.planner.backups.kills import kill_problems
 from skep.planner.backups.lost_nodes import part_backups
 from skep.planner.backups.members import CoveredStack
@@ -102,6 +103,7 @@ class BackupProblems:
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
             if policy and policy.schedule:
                 problems += kill_problems(record.last_good)
+                problems += stop_problems([record] if policy.while_ == "frozen" else [])
         stacks = await self._policies.stacks()
         for name in sorted({*stacks, *(record.stack for record in self._stacks.all())}):
             problems += await self._of_stack(name, stacks.get(name))
@@ -129,6 +131,9 @@ class BackupProblems:
             of_volumes = self._records.of_stack(good.cluster, name)
             of_set = (stored.transfer for stored in of_volumes if stored.set_id == good.set_id)
             problems += kill_problems(next((transfer for transfer in of_set if transfer.killed), None))
+        if covered and covered.policy.schedule:
+            frozen = (member.volume for member in covered.members if member.while_ == "frozen")
+            problems += stop_problems([self._records.of(covered.cluster, volume) for volume in frozen], name)
         return problems
 
     def _of_repository(self, record: UpkeepRecord, own: Sequence[Covered], now_s: float) -> Iterator[ProblemView]:

@@ -21,6 +21,7 @@ from skep.model.transfers import (
     TransferState,
 )
 from skep.planner.backups import plans, stack_volumes, steps
+from skep.planner.backups.expected_stops import stop_warnings
 from skep.planner.backups.observation import stopped_services
 from skep.planner.backups.records import with_transfer
 from skep.planner.backups.reports import subject_of
@@ -60,6 +61,7 @@ class StackVolumes:
         stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
         if request.kind is TransferKind.BACKUP:
             notes += await self._estimate(stored, len(stopped_services(stored, observed)))
+            notes += stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
             return StackVolumesPlan(
                 stack_volumes.plan_view(stored, observed, [*notes, *mount_notes]), request.items, {}
             )

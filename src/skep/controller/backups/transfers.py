@@ -31,6 +31,7 @@ from skep.model.transfers import (
 from skep.model.volumes import is_local
 from skep.planner.backups import database_files, old_copies, plans, safeguards, steps
 from skep.planner.backups.choices import needs_choice
+from skep.planner.backups.expected_stops import stop_warnings
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import old_copies_by_node, with_present_id, with_transfer
@@ -115,6 +116,7 @@ class Transfers:
             nodes = (stored.transfer.source_id, stored.transfer.target_id)
             sources, targets = await asyncio.gather(*(self._measure(stored, node) for node in nodes))
             stored, notes = plans.with_space(stored, sources, targets, ignore_space=request.ignore_space)
+        notes += stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
         return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])

@@ -152,6 +152,7 @@ class TransferRecords:
             lost_backup=document.last_good if document.lost_with else None,
             excused_s=document.excused_s,
             unfrozen_due_s=document.unfrozen_due_s,
+            unfrozen=document.unfrozen,
             parents=document.parents,
         )
 

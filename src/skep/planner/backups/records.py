@@ -23,6 +23,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
+from skep.planner.backups.expected_stops import with_freeze_result
 from skep.planner.backups.observation import guarded_volumes, will_start
 from skep.planner.backups.parents import parents_after
 from skep.planner.backups.reports import ID_SHOWN, subject_of, undo_commands
@@ -56,6 +57,7 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
     if stored.transfer.freeze_fault and stored.is_halted and stored.transfer.due_s:
         document = replace(document, unfrozen_due_s=stored.transfer.due_s)
     if stored.transfer.step is TransferStep.DONE:
+        document = with_freeze_result(document, stored)
         document = _with_result(stored.transfer, item, document)
     return document
 
