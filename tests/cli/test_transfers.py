@@ -1,6 +1,7 @@
 """`volume backup`, `restore`, `move`, `history`, `wait` and `cancel`, and what they add to `volume ls` and `rm`."""
 
 import json
+import re
 import time
 from collections import deque
 from dataclasses import replace
@@ -10,8 +11,11 @@ import pytest
 
 from skep.cli.completion import complete_names
 from skep.cli.values import restore_point
+from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.errors import NotReadyError
+from skep.model.spec import StackSpec
 from skep.model.transfers import (
+    CopyReader,
     OldCopy,
     SnapshotView,
     Transfer,
@@ -26,6 +30,7 @@ from tests.api.running import Running
 from tests.api.transfers_double import MOVE, PLAN
 from tests.cli.shell import Shell, check_golden
 from tests.cli.test_volumes import DATA
+from tests.specs.compose.reading import read
 
 MIB = 2**20
 SNAPSHOT, SAVED = "4bba301e" + "0" * 56, "77c0ffee" + "0" * 56
@@ -241,6 +246,18 @@ def test_ls_and_describe_show_backups_running_copies_and_old_copies(shell: Shell
     listed = shell.skep("volume", "ls").out
     check_golden("volume-ls", listed)
     assert listed in shell.skep("workload", "describe", WORKLOAD.name).out
+
+
+def test_a_saved_copy_opens_in_a_stack_that_shares_nothing(shell: Shell, front: FrontDouble) -> None:
+    reader = CopyReader("postgres:17", "/pg", "main", "shop_db", "70:70", "/pg/$data")
+    front.transfers.states = deque([MOVE, replace(BACKED_UP, is_of_old_copy=True, reader=reader)])
+    printed = shell.skep("volume", "backup", "shop_data", "--node", "worker-1", "--wait").out
+    [text] = re.findall(r"yaml:\n((?:  .*\n)+)", printed)
+    [spec] = workloads_of(StackSpec("copy", read(text).contents), "")
+    assert (spec.image, spec.user, dict(spec.env)) == ("postgres:17", "70:70", {"PGDATA": "/pg/$data"})
+    assert [(mount.source, mount.target, mount.subpath) for mount in spec.mounts] == [("copy-4bba301e", "/pg", "main")]
+    assert "internal: true" in text
+    assert "skep volume restore shop_data --at 4bba301e --from offsite --as copy-4bba301e" in printed
 
 
 def test_rm_deletes_an_old_copy_after_a_confirmation(shell: Shell, front: FrontDouble) -> None:

@@ -7,6 +7,7 @@ from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.model.volume_views import VolumeRequest
 from tests.fakes.restic import REPOSITORY, Content
 from tests.sim import stack_files
 from tests.web.browser import ConsoleErrors
@@ -71,6 +72,19 @@ def test_a_volume_is_backed_up_moved_and_restored(page: Page, site: Site) -> Non
     dialog.get_by_label("to confirm").fill("shop_data")
     confirm(dialog, "Delete the old copy")
     expect(region(page, "Old copies")).to_have_count(0)
+
+
+def test_an_old_copy_is_named_until_it_is_saved(page: Page, site: Site) -> None:
+    home, other = open_shop(site)
+    site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", force=True), other)
+    site.settle()
+    site.open(page, SCREEN)
+    expect(region(page, "Status")).to_contain_text(f"skep volume backup shop_data --node {home}")
+    expect(region(page, "Old copies")).to_contain_text("may have writes that no backup has")
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.BACKUP, "shop_data", "ann", node=home))
+    expect(region(page, "Old copies")).to_contain_text(f"saved as {finish(site).snapshot[:8]}")
+    expect(region(page, "Snapshots")).to_contain_text(f"The old copy on {home}")
+    expect(region(page, "Status")).to_contain_text("This volume has no backup")
 
 
 def test_a_long_copy_shows_its_progress_and_only_an_admin_cancels_it(page: Page, site: Site) -> None:

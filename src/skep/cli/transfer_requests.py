@@ -149,7 +149,8 @@ class TransferRequests(ABC):
     def _report(self, ended: View) -> None:
         """Print the result of an ended transfer. Raises CommandError unless it has succeeded."""
         has_succeeded = ended["state"] == "succeeded"
-        emit(ended, self.form, lambda: [*_warnings(ended), *map(plain, self._success(ended) if has_succeeded else ())])
+        success = self._success(ended) if has_succeeded else ()
+        emit(ended, self.form, lambda: [*_warnings(ended), *map(_plain_with_indent, success)])
         if not has_succeeded:
             flush()
             raise CommandError(f"{plain(_outcome(ended))}\nTo see the backups and copies, run: {self.list_command()}")
@@ -164,6 +165,11 @@ class TransferRequests(ABC):
         if freeze := freeze_text(ended):
             yield f"The writers were {freeze}."
         yield from self.next_steps(ended)
+
+
+def _plain_with_indent(line: str) -> str:
+    indent = len(line) - len(line.lstrip(" "))
+    return " " * indent + plain(line)
 
 
 def _warnings(ended: View) -> list[str]:

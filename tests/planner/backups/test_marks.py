@@ -52,6 +52,23 @@ def test_a_mark_corrects_the_store_unless_that_is_newer(mark, home, document, tr
 
 
 @pytest.mark.parametrize(
+    ("known", "kind", "is_unsaved"),
+    [
+        ((), None, True),
+        ((), TransferKind.RESTORE, True),
+        ((), TransferKind.MOVE, False),
+        ((OldCopy("a", "a", 3, snapshot="since"),), None, False),
+        ((OldCopy("a", "a", 1, snapshot="before its last use"),), None, True),
+    ],
+)
+def test_a_marked_copy_is_unsaved_unless_the_store_knows_better(known, kind, is_unsaved):
+    nodes = [node("a", labels={"skep.copy.data": "fallback:2000"}), node("b", "data")]
+    transfers = [StoredTransfer(replace(TRANSFER, kind=kind, source_id="a", target_id="b"))] if kind else []
+    [copy] = with_marks(replace(CLEAN, old_copies=known), SwarmData(nodes, (), (), {}), transfers).old_copies
+    assert copy.is_unsaved is is_unsaved
+
+
+@pytest.mark.parametrize(
     ("at", "mark", "fill", "goes_on"),
     [
         ("a", "partial:1000", "", True),

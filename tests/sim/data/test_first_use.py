@@ -149,6 +149,11 @@ async def test_an_unreadable_repository_is_a_warning_until_the_first_backup(shop
     assert await shop.problems() == {}
 
 
+def test_a_saved_old_copy_is_no_backup_for_the_search() -> None:
+    saved = Snapshot("2", VOLUME, SnapshotKind.REPLACED, 2.0, "managers", "old", old_node="b")
+    assert not search_of(NewVolume("managers", VOLUME, "offsite", node("a"), "new"), Listing((saved,))).snapshot_s
+
+
 def test_data_that_a_restore_has_replaced_does_not_hide_the_set() -> None:
     dump = Snapshot("1", VOLUME, SnapshotKind.DUMP, 1.0, "managers", "old", part_of=SetName("shop", "a"))
     saved = Snapshot("2", VOLUME, SnapshotKind.REPLACED, 2.0, "managers", "old")

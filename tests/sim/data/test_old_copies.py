@@ -77,6 +77,27 @@ async def test_a_copy_that_cannot_be_read_back_is_named_until_removed(shop):
         await shop.start(BACKUP, node=old.id)
 
 
+@pytest.mark.parametrize("keeps_disk", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_the_notice_follows_a_machine_that_joins_again_with_the_copy(keeps_disk):
+    async def test(shop):
+        old, _ = await restore_elsewhere(shop)
+        await bring_back(shop, old)
+        node = shop.swarm.nodes[old.host.node_id]
+        old.host.leave()
+        del shop.swarm.nodes[node.id]
+        if not keeps_disk:
+            shop.rows.clear()
+            old.host.volumes.clear()
+        shop.swarm.admit(old.host, shop.swarm.tokens().worker, node.addr)
+        assert (UNSAVED in await shop.problems(70)) is keeps_disk
+        assert bool((await view(shop)).old_copies) is keeps_disk
+        if keeps_disk:
+            await shop.do(BACKUP, node=old.id)
+            assert UNSAVED not in await shop.problems(5)
+
+    with_overview(test)()
+
+
 @with_shop
 async def test_a_copy_with_a_running_container_is_not_saved(shop):
     old, _ = await restore_elsewhere(shop)

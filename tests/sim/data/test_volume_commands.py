@@ -220,7 +220,7 @@ async def test_leaving_data_behind_needs_force_and_moves_the_linked_volumes(shop
         await shop.core.volumes.pin(ASKED, new.host.name)
     assert f"pin volume shop_logs to node {new.host.name} instead of {old}" in (await pin(shop, FORCED, new)).steps
     assert shop.runs_on() == shop.labelled() == shop.labelled("shop_logs") == [new.host.name]
-    assert (old in shop.copies(), await shop.problems()) == (True, {})
+    assert (old in shop.copies(), [*await shop.problems()]) == (True, ["UnsavedCopy"])
 
 
 @pytest.mark.parametrize("has_left", [False, True])
@@ -285,7 +285,9 @@ def test_either_copy_of_a_service_that_has_strayed_can_be_chosen(returns):
             await shop.core.volumes.remove(FORCED)
         await pin(shop, FORCED, chosen)
         assert (shop.runs_on(), shop.pins(), len(shop.copies())) == ([chosen.host.name], (VOLUME,), 2)
-        assert await shop.problems() == {}
+        [left] = set(shop.copies()) - {chosen.host.name}
+        [problem] = (await shop.problems()).values()
+        assert f"its old copy on node {left}" in problem.cause
 
     with_database(test)()
 

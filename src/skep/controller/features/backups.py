@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.cluster_volumes import ClusterVolumes
+from skep.controller.backups.copy_watch import CopyWatch
 from skep.controller.backups.driver import TransferDriver
 from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.backups.node_freezes import NodeFreezes
@@ -90,6 +91,7 @@ class BackupFeature(Feature):
         self._scheduler = core.scheduler(BackupSchedules(policies, self.transfers, holds))
         self._upkeep = self._build_upkeep(core)
         self.has_upkeep_turn = self._upkeep.has_turn
+        self._copies = CopyWatch(core.pins, world.clusters, clock)
         self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     def _build_upkeep(self, core: Core) -> Upkeep:
@@ -127,4 +129,5 @@ class BackupFeature(Feature):
         self._scheduler.start()
         supervisor.repeat("backup problems", self._problems.step, self._problems.alarm)
         self._upkeep.start()
+        supervisor.repeat("old copies", self._copies.step, self._copies.alarm)
         supervisor.repeat("mounts", self._mounts.step, self._mounts.alarm)

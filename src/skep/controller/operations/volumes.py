@@ -465,6 +465,7 @@ class Volumes:
         """Update the record of a volume's old copies after a pin.
 
         A return to an old copy makes the present one old. So does a pin away from data, even if half-restored.
+        The copy on which a service has strayed becomes old too, unless it is the chosen one.
         """
         document = self._transfers.document(cluster, site.volume)
         pin = site.pin
@@ -477,6 +478,10 @@ class Volumes:
             await self._transfers.change(
                 cluster, site.volume, lambda now: pinned(now, old.node_id if old else node.id, before)
             )
+        strays = (other for other in survey.data.nodes if pin and other.name == pin.strayed_to and other.id != node.id)
+        for stray in strays:
+            copy = OldCopy(stray.name, stray.id, self._clock.wall_s(), is_unsaved=True)
+            await self._transfers.change(cluster, site.volume, partial(with_old_copy, copy=copy))
 
     async def _announce(self, request: VolumeRequest, plan: VolumeChangeView, reason: str, text: str) -> None:
         asked = f"volume {plan.volume} {text}, by {request.who}" + (f": {request.why}" if request.why else "")

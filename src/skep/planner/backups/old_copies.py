@@ -5,7 +5,7 @@ writes. Its backup stops nothing, and is read back, because the copy is deleted 
 data: retention leaves it alone, and a restore takes it only by its ID.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from skep.model.backup_policy import full_name
@@ -27,7 +27,7 @@ from skep.model.volumes import volumes_on
 from skep.planner.backups.database_files import database_of
 from skep.planner.backups.plans import why_closed
 from skep.planner.backups.problems import VOLUME
-from skep.planner.backups.records import old_copies_by_node
+from skep.planner.backups.records import old_copies_by_node, with_present_id, without_old_copy
 from skep.planner.backups.reports import describe_step
 from skep.planner.volumes.changes import VolumeSurvey, is_live_copy
 from skep.planner.volumes.databases import server_volumes
@@ -87,16 +87,37 @@ def plan_view(transfer: Transfer) -> TransferPlanView:
     )
 
 
+# --- Machines that join again
+
+
+def rejoined_nodes(document: StoredTransfers, nodes: Sequence[Node]) -> list[Node]:
+    """The new nodes that have the name of a node with an unsaved copy."""
+    copies = old_copies_by_node(document, nodes)
+    ids = {id for id, copy in copies.items() if copy.is_unsaved and copy.node_id != id}
+    return [node for node in nodes if node.id in ids]
+
+
+def after_rejoin(document: StoredTransfers, nodes: Sequence[Node], node: Node, seen: VolumePresence) -> StoredTransfers:
+    """Record an old copy under one of the `rejoined_nodes`, or forget it if that has no such copy.
+
+    The new node may only be a namesake. So the record is not forgotten while its own node is still listed.
+    """
+    if seen.errors or node not in rejoined_nodes(document, nodes):
+        return document
+    if node.id not in seen.lacks and document.volume not in volumes_on(node):
+        return with_present_id(document, nodes, node.id)
+    former_id = old_copies_by_node(document, nodes)[node.id].node_id
+    return document if any(other.id == former_id for other in nodes) else without_old_copy(document, former_id)
+
+
 # --- Problems
 
 
-def copy_problems(document: StoredTransfers, nodes: Sequence[Node]) -> Iterator[ProblemView]:
-    """A problem for each unsaved copy on any of the Swarm's `nodes`, unless its machine has the live copy again."""
-    copies = old_copies_by_node(document, nodes)
-    for node in nodes:
-        copy = copies.get(node.id)
-        if copy and copy.is_unsaved and document.volume not in volumes_on(node):
-            yield _unsaved(document.cluster, document.volume, copy, node)
+def copy_problems(cluster: str, volume: str, copies: Iterable[OldCopy], nodes: Sequence[Node]) -> Iterator[ProblemView]:
+    """A problem for each unsaved copy whose node is still among the Swarm's `nodes`."""
+    for copy in copies:
+        if copy.is_unsaved:
+            yield from (_unsaved(cluster, volume, copy, node) for node in nodes if node.id == copy.node_id)
 
 
 def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemView:

@@ -480,7 +480,7 @@ class Monitor:
         found = [*others]
         for (name, volume), copies in self._old_copies.items():
             if reader := self._readers.get(name):
-                found += copy_problems(StoredTransfers(name, volume, old_copies=copies), reader.nodes)
+                found += copy_problems(name, volume, copies, reader.nodes)
         groups_first = sorted(self._troubled.values(), key=lambda summary: not summary.groups)
         async for summary in self._paced(groups_first):
             found += summary.side_problems
