@@ -19,15 +19,12 @@ def opening_lines(ended: View, cluster: str) -> Iterator[str]:
     yield from (f"  {line}" for line in _stack_lines(reader, name))
     if database := reader["database"]:
         yield f"If {database} needs options or variables to start, add them, but none of its volumes or networks."
-    yield "Then run:"
-    yield f"  skep volume restore {volume} {source} --as {name} --node {node}{option} --wait"
-    yield f"  skep stack deploy -c {name}.yaml {name}{option} --wait"
-    yield f"  skep exec {name} reader -- sh"
-    yield "The database runs there, with its old accounts." if database else f"The files are in {reader['target']}."
-    yield "To remove both copies afterwards, and keep the snapshot, run:"
-    yield f"  skep stack rm {name} --wait"
-    yield f"  skep volume rm {name}{option} --yes"
-    yield f"  {removal_command(volume, node, cluster)}"
+    place = "beside the database" if database else f"with the files in {reader['target']}"
+    yield f"To fill its volume, run: skep volume restore {volume} {source} --as {name} --node {node}{option} --wait"
+    yield f"To start it, run: skep stack deploy -c {name}.yaml {name}{option} --wait"
+    yield f"For a shell {place}, run: skep exec {name} reader -- sh"
+    yield f"To remove it afterwards, run: skep stack rm {name} --wait && skep volume rm {name}{option} --yes"
+    yield f"The snapshot stays. To delete the old copy, run: {removal_command(volume, node, cluster)}"
 
 
 def _stack_lines(reader: View, volume: str) -> Iterator[str]:
@@ -37,6 +34,7 @@ def _stack_lines(reader: View, volume: str) -> Iterator[str]:
     yield "  reader:"
     yield f"    image: {_literal(reader['image'])}"
     yield f"    volumes: [{{type: volume, source: {volume}, target: {_literal(reader['target'])}{subpath}}}]"
+    yield "    deploy: {endpoint_mode: dnsrr}"
     if reader["user"]:
         yield f"    user: {_literal(reader['user'])}"
     if reader["pgdata"]:

@@ -35,7 +35,7 @@ def opened_copy(swarm: Swarm, volume: str) -> Iterator[list[str]]:
     [(name, text)] = re.findall(r"into (\S+):\n((?:  .*\n)+)", printed)
     file = swarm.folder / name
     file.write_text(dedent(text))
-    commands = re.findall("^  skep (.*)", printed.replace(name, str(file)), re.MULTILINE)
+    commands = re.findall(r"(?:run:|&&) skep ([^&\n]*)", printed.replace(name, str(file)))
     restore, deploy, shell, *removals = map(shlex.split, commands)
     skep.run(*restore)
     skep.run(*deploy)
