@@ -497,11 +497,13 @@ class StackVolumesPlan:
     """The plan of a `StackVolumesRequest`, and its items with their nodes.
 
     free_bytes: the space that stays free on each target, by its ID.
+    with_parents: the volumes of which a backup expects to read only the changes.
     """
 
     view: TransferPlanView
     items: tuple[TransferItem, ...]
     free_bytes: Mapping[str, int]
+    with_parents: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -123,6 +123,29 @@ async def test_many_files_without_a_dump_block_no_release(app: Application) -> N
     assert not spared_sets(await app.core.catalog.require(SHOP))
 
 
+@pytest.mark.parametrize("change", ["", *(pytest.param(name, marks=pytest.mark.slow) for name in ("photos", "record"))])
+def test_a_release_counts_only_the_files_that_it_must_read(change: str) -> None:
+    async def body(app: Application) -> None:
+        del app.db["x-skep"]
+        app.policy["before_release"] = "auto"
+        system = await open_frozen(app)
+        add_photos(app)
+        app.restic.delays_s[UPLOADS] = 70
+        await app.do(BACKUP)
+        if change == "photos":
+            add_photos(app)
+        elif change == "record":
+            system.records.clear()
+        app.restic.delays_s[UPLOADS] = 10
+        app.web["image"] = "web:2"
+        await app.deploy()
+        [backup] = backups(app)
+        assert backup.state == ("skipped" if change else "succeeded")
+        assert ("the files would take about" in await stated(app, "BackupSkipped")) == bool(change)
+
+    with_application(body)()
+
+
 @pytest.mark.parametrize("is_backup_waiting", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_the_fix_of_a_failed_release_keeps_both_dumps(is_backup_waiting: bool) -> None:
     async def body(app: Application) -> None:

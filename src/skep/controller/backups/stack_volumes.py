@@ -62,9 +62,9 @@ class StackVolumes:
         if request.kind is TransferKind.BACKUP:
             notes += await self._estimate(stored, len(stopped_services(stored, observed)))
             notes += stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
-            return StackVolumesPlan(
-                stack_volumes.plan_view(stored, observed, [*notes, *mount_notes]), request.items, {}
-            )
+            view = stack_volumes.plan_view(stored, observed, [*notes, *mount_notes])
+            with_parents = tuple(item.volume for item in stored.items if item.may_use_parent)
+            return StackVolumesPlan(view, request.items, {}, with_parents)
         # Each volume that may exist is measured. A node without any measures a new one, to learn its free space.
         present = [item for item in stored.items if not item.is_new]
         one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()

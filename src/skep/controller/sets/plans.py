@@ -301,8 +301,10 @@ class StackTransferPlanner:
         cluster = plan.view.cluster
         files = {item.volume: item for item in plan.items if not item.is_dump}
         earlier = self.volumes.records.of_stack(cluster, request.stack)
-        if why := dumps_only.why_slow(dumps_only.recent_duration_s(earlier, files)):
+        if why := dumps_only.why_slow(dumps_only.recent_duration_s(earlier, files, plan.with_parents)):
             return why  # even measuring them may take long
+        # The hosts measure the changes of the others once the backup has begun.
+        files = {volume: item for volume, item in files.items() if volume not in plan.with_parents}
         last_good = self.records.of(request.stack).last_good
         if dumps_only.were_quick(files, last_good, plan.view.repository):
             return ""

@@ -5,7 +5,7 @@ gets no seal, so it never counts as a set. If the stack has no dump, the backup 
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from skep.model.durations import duration_text
 from skep.model.errors import RefusedError
@@ -43,11 +43,17 @@ def why_slow(estimate_s: float) -> str:
     return f"a backup of the files would take about {duration_text(round(estimate_s))}"
 
 
-def recent_duration_s(earlier: Iterable[StoredTransfer], volumes: Iterable[str]) -> float:
-    """The time of the fastest recent backup of these volumes, or 0. Unlike sizes, it reflects many small files."""
+def recent_duration_s(
+    earlier: Iterable[StoredTransfer], volumes: Iterable[str], with_parents: Collection[str]
+) -> float:
+    """The time of the fastest recent backup of these volumes, or 0. Unlike sizes, it reflects many small files.
+
+    The next backup reads only the changes of the volumes `with_parents`, so a full read of these predicts nothing.
+    """
     wanted = (TransferKind.BACKUP, TransferState.SUCCEEDED, set(volumes))
     backups = (one for one in earlier if (one.transfer.kind, one.transfer.state, {*one.transfer.volumes}) == wanted)
-    recent = sorted(backups, key=lambda backup: backup.transfer.created_s)[-COMPARED:]
+    alike = (one for one in backups if all(one.item_of(volume).changed_bytes is not None for volume in with_parents))
+    recent = sorted(alike, key=lambda backup: backup.transfer.created_s)[-COMPARED:]
     return min((backup.transfer.ended_s - backup.unhindered_s for backup in recent), default=0.0)
 
 
@@ -67,12 +73,19 @@ def were_quick(volumes: Iterable[str], last_good: StackTransfer | None, reposito
 def _scanned_duration_s(volume_transfer: StoredTransfer, last_good: StackTransfer | None) -> float:
     """The time that the running jobs still need for the bytes that they have found. 0 if the plan has measured."""
     files = volume_transfer.transfer
-    is_measured = not were_quick(files.volumes, last_good, files.repository)
+    without_parents = (item.volume for item in volume_transfer.items if not item.may_use_parent)
+    is_measured = not were_quick(without_parents, last_good, files.repository)
     if is_measured or files.step not in (TransferStep.DRAFT, TransferStep.BACKUP):
         return 0.0
     last_sizes = _last_sizes(last_good, files.repository)
     new_bytes = max(0, files.bytes_total - sum(last_sizes.get(job.volume, 0) for job in volume_transfer.jobs))
     left_bytes = max(0, files.bytes_total - files.bytes_done)
+    # restic's progress includes the unchanged files, which it does not read.
+    items = [volume_transfer.item_of(job.volume) for job in volume_transfer.jobs]
+    read_bytes = sum(item.changed_bytes or 0 for item in items)
+    if read_whole := [item.volume for item in items if item.changed_bytes is None]:
+        read_bytes += new_bytes + sum(last_sizes.get(volume, 0) for volume in read_whole)
+    left_bytes = min(left_bytes, read_bytes)
     return _duration_s(left_bytes, min(new_bytes, left_bytes))
 
 
