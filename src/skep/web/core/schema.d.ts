@@ -185,7 +185,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread" | "DataNotRolledBack";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted" | "Unstable" | "BackupsUnread" | "DataNotRolledBack" | "BackupSkipped";
 
 export interface ConfirmBody {
   mark: string;
