@@ -7,13 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
 from skep.system.ssh.freezer import FREEZES
-from tests.e2e.installation.test_rebuild import SETTINGS
-from tests.e2e.laptop import laptop
 from tests.e2e.sets import busy_writer
+from tests.e2e.sets.one_host import backed_up_host
 from tests.e2e.waiting import eventually
-from tests.engines import restic
 from tests.engines.freezes import held_freezes, paused
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -77,20 +74,9 @@ class Shop:
 
 
 @pytest.fixture(scope="module")
-def shop(host_engine, tmp_path_factory):
-    with (
-        laptop(host_engine, disk_size="") as computer,
-        restic.rest_server(host_engine, tmp_path_factory.mktemp("storage"), port=8017) as storage,
-    ):
-        computer.boot(1)
-        computer.network.hub.publish(restic.build_restic(host_engine, HELPER_IMAGE))
-        computer.init()
-        computer.skep("secret", "set", "password", text=restic.PASSWORD)
-        computer.write("skep.toml", SETTINGS.format(f"{storage.url}/backups"))
-        computer.write("stacks/shop/compose.yaml", STACK)
-        computer.write("stacks/shop/busy_writer.py", Path(busy_writer.__file__).read_text())
-        with computer.explaining_failures():
-            computer.install()
+def shop(host_engine):
+    files = {"stacks/shop/compose.yaml": STACK, "stacks/shop/busy_writer.py": Path(busy_writer.__file__).read_text()}
+    with backed_up_host(host_engine, files) as (computer, storage):
         yield Shop(computer, storage)
 
 
