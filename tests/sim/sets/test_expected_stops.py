@@ -93,5 +93,6 @@ def test_a_frequent_backup_keeps_only_its_dumps_beyond_its_limit(fault: str) -> 
         assert backup.services == ()
         assert (TIMED_OUT.why if fault == "timeout" else "about 3s") in backup.warning
         assert app.core.transfers.records.of(backup.cluster, UPLOADS).unfrozen == ()
+        assert ("expected to save only the dumps" in str((await app.deploy()).notes)) == (fault == "estimate")
 
     with_application(body)()

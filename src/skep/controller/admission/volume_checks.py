@@ -29,6 +29,7 @@ from skep.model.stack import StackContents
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.backups.expected_stops import stop_warnings
+from skep.planner.backups.long_freezes import frequent_warnings
 from skep.planner.backups.members import members_of
 from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
@@ -200,7 +201,7 @@ class VolumeChecks:
         return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
-        """Return the notes about data for each object's plan. Only that of an expected stop comes in each plan."""
+        """Return the notes about data for each object's plan. Only those about long freezes come in each plan."""
         found = {}
         read = await self._clusters(requests)
         for request, cluster in read:
@@ -215,14 +216,18 @@ class VolumeChecks:
     def _stop_warnings(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]
     ) -> tuple[Remark, ...]:
-        """Warn if the request keeps `while: frozen` for a volume whose backups need a stop."""
-        whiles = {volume: policy.while_ for volume, policy in backup_policies(request.workloads).items()}
-        frozen = [volume for volume in whiles if whiles[volume] == "frozen"]
+        """Warn if the request keeps `while: frozen` for a volume whose writers could not be frozen in time."""
+        records = self.pins.transfers
+        frozen = [volume for volume, own in backup_policies(request.workloads).items() if own.while_ == "frozen"]
+        warnings = []
         if policy := request.contents.backup:
             facts = ClusterFacts(cluster.after(beside), cluster.engines, cluster.sites)
             members = members_of(request.key.name, policy, facts.specs, facts.pins).members
             frozen += (member.volume for member in members if member.while_ == "frozen")
-        return as_warnings(stop_warnings(self.pins.transfers.of(cluster.name, volume) for volume in frozen))
+            if policy.every_s:
+                warnings += frequent_warnings(members, records.of_stack(cluster.name, request.key.name))
+        warnings += stop_warnings(records.of(cluster.name, volume) for volume in frozen)
+        return as_warnings(warnings)
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Name the data that no pin protects, and the volumes that the request adds or drops."""

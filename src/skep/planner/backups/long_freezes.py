@@ -1,10 +1,13 @@
 """Explains a freeze that would take too long, and how to shorten it."""
 
 import math
+from collections.abc import Iterable, Sequence
 
 from skep.model.durations import duration_text
 from skep.model.freezes import LongFreeze, staging_max_s
 from skep.model.sizes import size_text
+from skep.model.transfers import StoredTransfer
+from skep.planner.backups.members import Member
 
 BYTES_PER_LINK = 2048
 """A host copies about this much in the time in which it links one file."""
@@ -39,3 +42,15 @@ def remedy_text(freeze: LongFreeze | None) -> str:
         "Give a database a volume of its own, and its service `x-skep.database` or `x-skep.dump`. "
         "Give a volume without a database `while: running`"
     )
+
+
+def frequent_warnings(members: Sequence[Member], earlier: Iterable[StoredTransfer]) -> list[str]:
+    """The warning of a plan with `every`, if the last estimate for these volumes was too long for a frequent backup."""
+    ended = (stored for stored in earlier if stored.attempt and not stored.transfer.is_active)
+    estimated = (stored.transfer for stored in ended if stored.transfer.long_freeze or not stored.outcome)
+    last = max(estimated, key=lambda backup: backup.created_s, default=None)
+    freeze = last.long_freeze if last else None
+    if freeze is None or not any(member.volume == freeze.volume and member.while_ == "frozen" for member in members):
+        return []
+    saved = "only the dumps" if any(member.dumped_by for member in members) else "nothing"
+    return [f"frequent backups are expected to save {saved}, because {cause_text(freeze)}. {remedy_text(freeze)}"]
