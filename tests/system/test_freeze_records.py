@@ -21,7 +21,7 @@ docker() {
     "volume inspect"*) echo "$VOLUMES/${!#}";;
   esac
 }
-systemd-run() { while [[ $1 != "$BASH" ]]; do shift; done; "$@"; }
+systemd-run() { while [[ $1 != "$BASH" ]]; do shift; done; "$@" && eval "${AFTER_STAGING-}"; }
 systemctl() { :; }
 sync() { :; }
 sleep() { :; }
@@ -97,6 +97,12 @@ def test_a_folder_that_returns_with_a_written_file_spoils_the_draft(host: Host) 
     host.write("mv away folder")
     assert host.run("next", "settle") == "done"
     assert host.run("next", "freeze").startswith("disturbed")
+
+
+def test_a_copy_with_the_inode_of_a_replaced_file_spoils_the_draft(host: Host) -> None:
+    host.write("mv folder/note ../freed; echo new >folder/note; touch -r ../freed folder/note")
+    host.env["AFTER_STAGING"] = 'mv "$VOLUMES/freed" volumes/data/staged/folder/note'
+    assert host.run("first", "freeze").startswith("disturbed")
 
 
 def test_a_stop_renews_the_ctimes_of_changed_files_only(host: Host) -> None:
