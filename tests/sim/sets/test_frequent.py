@@ -120,7 +120,8 @@ async def test_a_deploy_waits_until_the_cancelled_dump_has_ended(app: Applicatio
 
     app.sim.world.watch(breach)
     app.web["image"] = "web:2"
-    await app.deploy()
+    await app.send()
+    await app.sim.converged(100)
     assert "it gave way to a deploy" in [backup.message for backup in frequent(app)]
 
 
