@@ -63,8 +63,8 @@ class FrequentBackups:
         stacks = await self._in_force()
         for name in sorted({*stacks, *(record.stack for record in self._records.all())}):
             await self._note_in_force(name, is_in_force=name in stacks)
-        for name in set(self._supervisor.failing(TASK)).difference(stacks, [""]):
-            self._supervisor.forget(TASK, name)
+        for gone in set(self._supervisor.failing(TASK)).difference(stacks, [""]):
+            self._supervisor.forget(TASK, gone)
         for stack in sorted(stacks.values(), key=self._due_s):
             with self._supervisor.guard(TASK, stack.name):
                 async with asyncio.timeout(frequent.BRIEF_S):
