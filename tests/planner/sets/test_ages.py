@@ -5,12 +5,15 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.backup_sets import BackupSet, Part
 from skep.model.durations import age_limit_text
 from skep.model.overview import Attention, ProblemView
+from skep.model.restic import Listing
 from skep.model.sets import SavedDump, StackPartView, StackTransfer, StackTransferKind
 from skep.planner.backups.lost_nodes import part_backups, with_backups
 from skep.planner.backups.members import ExcludedMount, Exclusion, Member, Membership
 from skep.planner.sets.ages import backup_ages
+from skep.planner.sets.choice import refusal_without_at
 
 NOW_S = 1000
 DATA = Membership(
@@ -76,3 +79,15 @@ def test_the_advice_names_the_older_files_that_go_back_too() -> None:
     advice = with_backups(DOWN, ["data"], GOOD, NOW_S, newer_dumps=[DUMP]).advice
     assert advice.startswith("The last backup of data is 2 min old.")
     assert advice.endswith("This also returns uploads to a backup that is 15 min old.")
+
+
+def test_the_advice_names_a_working_database_that_goes_back_too() -> None:
+    advice = with_backups(DOWN, ["uploads"], GOOD, NOW_S, newer_dumps=[DUMP]).advice
+    assert advice.endswith("This also returns data to a backup that is 2 min old.")
+
+
+def test_the_choices_include_each_dump_since_the_last_set() -> None:
+    whole = BackupSet("5e7", "shop", 100, (Part("data", "s", dumped_by="shop_db"),))
+    dumps = tuple(replace(whole, id=f"d{time_s}", time_s=time_s, dumps_only=True) for time_s in (50, 400, 700))
+    refusal = refusal_without_at(Listing((), sets=(whole,), dumps=dumps), whole, NOW_S)
+    assert re.findall(r"shop db --at (\w+)", str(refusal)) == ["d700", "d400"]

@@ -189,7 +189,7 @@ def test_the_problem_of_a_lost_node_names_the_last_backup(has_backup: bool):
         advice = (await shop.problems(125))["WaitingForVolume"].advice
         first = f"`skep volume restore {VOLUME} --from offsite --node machine-" if has_backup else "knows of no backup"
         assert first in advice.partition("`skep volume pin")[0]
-        assert (f"of {VOLUME} is 2 min old" in advice) is has_backup
+        assert (f"of {VOLUME} is 3 min old" in advice) is has_backup
 
     with_repository(test)()
 

@@ -49,7 +49,7 @@ def with_backups(
         sentences.append(f"To restore it on another node, and lose what was written since: {_quoted(first)}.")
         if later := _load_commands([dump for dump in dumps if dump.volume in good], waiting, needs_node=False):
             sentences.append(f"Then load the newer dump at once: {_quoted(later)}.")
-        sentences += _other_volumes_sentences(complete, good, dumps, now_s)
+        sentences += _other_volumes_sentences(volumes, good, dumps, now_s)
         if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(times_s)):
             sentences.append("No other node fits its services yet: add one, or change their constraints.")
     if unsaved := [volume for volume in volumes if volume not in times_s]:
@@ -80,14 +80,15 @@ def _ages_sentence(times_s: Mapping[str, float], now_s: float) -> str:
 
 
 def _other_volumes_sentences(
-    restored: Sequence[str], good: Mapping[str, Transfer], dumps: Sequence[SavedDump], now_s: float
+    lost: Sequence[str], good: Mapping[str, Transfer], dumps: Sequence[SavedDump], now_s: float
 ) -> Iterator[str]:
-    """Name the further volumes that go back with a set. That may be much older than the dumps."""
-    sets = {good[volume].stack: good[volume] for volume in restored if good[volume].stack}
-    mentioned = {*restored, *(dump.volume for dump in dumps)}
-    for stack, backup in sets.items():
-        if others := [volume for volume, other in good.items() if other.stack == stack and volume not in mentioned]:
-            yield f"This also returns {listing(others)} to a backup that is {_age_words(backup.created_s, now_s)}."
+    """Name the further volumes that go back with a set, and how far. Their nodes may still work."""
+    stacks = {good[volume].stack for volume in lost if volume in good} - {""}
+    times_s = {volume: backup.created_s for volume, backup in good.items() if backup.stack in stacks}
+    times_s |= {dump.volume: dump.set_s for dump in dumps}
+    for time_s in sorted(set(times_s.values())):
+        if others := [volume for volume in times_s if times_s[volume] == time_s and volume not in lost]:
+            yield f"This also returns {listing(others)} to a backup that is {_age_words(time_s, now_s)}."
 
 
 # --- Commands

@@ -11,7 +11,7 @@ from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import Listing, Snapshot
 from skep.model.sizes import size_text
-from skep.planner.backups.choices import choice_refusal
+from skep.planner.backups.choices import CHOICES_SHOWN, choice_refusal
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.reports import ID_SHOWN, last_scheduled_notes
 
@@ -106,8 +106,15 @@ def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float) -> Ref
     stack = newest.stack
     whole = (backup for backup in sets_of(listing, newest.cluster, stack) if backup.is_whole)
     own = (backup for backup in whole if backup.origin == newest.origin)
-    dumps = newer_dump_notes(listing, newest, when="alone")
+    dumps = [] if newest.selected else _dump_choices(listing, newest)  # the sets of a selection include the dumps
     return choice_refusal(f"stack {stack}", own, now_s, f"skep stack backups {stack}", dumps)
+
+
+def _dump_choices(listing: Listing, newest: BackupSet) -> list[str]:
+    """Offer the last backups that have only dumps and are newer than the newest set, the newest first."""
+    newer = [dumps for dumps in dumps_of(listing, newest.cluster, newest.stack) if dumps.time_s > newest.time_s]
+    shown = reversed(newer[-CHOICES_SHOWN:])
+    return [f"For only the dumps of {time_text(dumps.time_s)}, run {command_for(dumps)}" for dumps in shown]
 
 
 def newer_backup_warnings(listing: Listing, chosen: BackupSet) -> list[str]:
