@@ -6,12 +6,14 @@ import time
 from collections import deque
 from dataclasses import replace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from skep.cli.completion import complete_names
 from skep.cli.values import restore_point
 from skep.controller.repository.stack_workloads import workloads_of
+from skep.installation.selection import FOLDER_FLAG, with_site_commands
 from skep.model.errors import NotReadyError
 from skep.model.spec import StackSpec
 from skep.model.transfers import (
@@ -257,6 +259,8 @@ def test_a_saved_copy_opens_in_a_stack_that_shares_nothing(shell: Shell, front: 
     assert (spec.image, spec.user, dict(spec.env)) == ("postgres:17", "70:70", {"PGDATA": "/pg/$data"})
     assert [(mount.source, mount.target, mount.subpath) for mount in spec.mounts] == [("copy-4bba301e", "/pg", "main")]
     assert "internal: true" in text
+    with patch.object(FOLDER_FLAG, "path", "prod"):
+        assert set(re.findall(r"skep (\S+)", with_site_commands(printed))) == {"-C"}
     assert "skep volume restore shop_data --at 4bba301e --from offsite --as copy-4bba301e" in printed
 
 

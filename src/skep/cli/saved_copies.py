@@ -21,7 +21,7 @@ def opening_lines(ended: View, cluster: str) -> Iterator[str]:
         yield f"If {database} needs options or variables to start, add them, but none of its volumes or networks."
     place = "beside the database" if database else f"with the files in {reader['target']}"
     yield f"To fill its volume, run: skep volume restore {volume} {source} --as {name} --node {node}{option} --wait"
-    yield f"To start it, run: skep stack deploy -c {name}.yaml {name}{option} --wait"
+    yield f"To start it, run: skep stack deploy -c {name}.yaml {name} --resolve-image never{option} --wait"
     yield f"For a shell {place}, run: skep exec {name} reader -- sh"
     yield f"To remove it afterwards, run: skep stack rm {name} --wait && skep volume rm {name}{option} --yes"
     yield f"The snapshot stays. To delete the old copy, run: {removal_command(volume, node, cluster)}"

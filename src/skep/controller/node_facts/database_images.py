@@ -51,10 +51,10 @@ class DatabaseImages:
         if spec is None:
             return item
         record = await self.observations.record(spec.key)
-        reference = item.image
-        if can_move(reference) and same_image(reference, record.settled_image_spec):
-            reference = settled_reference(record)
-        return replace(item, twin=(await self.running(cluster, spec.name, item.image, reference)).twin)
+        images = [await self.running(cluster, spec.name, item.image, item.image)]
+        if can_move(item.image) and same_image(item.image, record.settled_image_spec):  # it may have no container now
+            images.append(await self.running(cluster, spec.name, item.image, settled_reference(record)))
+        return replace(item, twin=_agreed([image.twin for image in images if image.twin]))
 
     async def unreadable(self, cluster: str, saved: Iterable[SavedFiles]) -> list[SavedFiles]:
         """Those of the saved files that their server may not read, with the twins that the nodes know."""
