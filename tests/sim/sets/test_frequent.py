@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import SkepError
+from skep.model.freezes import LongFreeze
 from skep.model.sets import StackTransfer
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import Caller
@@ -233,3 +234,29 @@ async def test_a_failed_first_drill_is_not_repeated_for_each_backup(app: Applica
     await app.sim.clock.sleep(700)
     check_sets(app, 3)
     assert [(drill.kind, drill.state) for drill in app.core.sets.records.of("shop").ordinary] == [(DRILL, "failed")]
+
+
+@pytest.mark.slow
+@with_application
+async def test_two_long_freezes_spare_the_next_backup_its_draft(app: Application) -> None:
+    system = await open_frequent(app)
+    freeze = LongFreeze(seconds=20, volume=UPLOADS, file="a.db", size_bytes=2**31, copied_bytes=2**31, file_count=1)
+    system.freeze_faults = [replace(TOO_LARGE, long_freeze=freeze)] * 3
+    await app.sim.clock.sleep(900)
+    assert [backup.dumps_only for backup in frequent(app)] == [True, True, True, False]
+    assert len(system.freeze_faults) == 1
+    assert "a.db" in frequent(app)[0].warning
+
+
+@pytest.mark.slow
+@with_alerts
+async def test_no_nightly_backup_is_lost_without_a_word(app: Application) -> None:
+    await open_frequent(app)
+    app.databases.failures["dump"] = (1, "access denied")
+    await app.start(BACKUP, due_s=app.sim.clock.wall_s())
+    await app.result()
+    app.databases.failures.clear()
+    assert "BackupFailed" in await app.problems(300)
+    check_sets(app, 2)
+    del app.policy["every"], app.policy["schedule"]
+    assert "loses its nightly backup" in str((await app.send()).remarks)

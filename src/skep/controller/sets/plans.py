@@ -33,6 +33,7 @@ from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sets import choice, dumps_only, other_stacks, plans, selection
+from skep.planner.sets.frequent import why_without_files
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import MAY_FILL_DISK
 from skep.planner.sets.steps import BACKUP, DRILL
@@ -232,7 +233,7 @@ class StackTransferPlanner:
             raise RefusedError(refusal)
         assert stored.request is not None
         volumes = plans.volumes_request(stored, stack, plans.items_to_back_up(observed))
-        volumes_plan, why = await self._plan_volumes(stored.request, volumes)
+        volumes_plan, why = await self._plan_volumes(stored.request, volumes, stored.transfer.created_s)
         stored = replace(stored, why_dumps_only=why, transfer=replace(stored.transfer, dumps_only=bool(why)))
         overlaps = plans.may_overlap(volumes_plan.items, self.records.of(stack.name).last_good, volumes.repository)
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, overlaps=overlaps)
@@ -267,7 +268,7 @@ class StackTransferPlanner:
         return stored, shortages, notes
 
     async def _plan_volumes(
-        self, request: StackTransferRequest, volumes: StackVolumesRequest
+        self, request: StackTransferRequest, volumes: StackVolumesRequest, now_s: float
     ) -> tuple[StackVolumesPlan, str]:
         """Plan all volumes of a backup, or only the dumped ones. Also returns the reason for the latter."""
         dumps = [item for item in volumes.items if item.is_dump]
@@ -282,20 +283,19 @@ class StackTransferPlanner:
                     raise
                 why = "; ".join(str(error).splitlines())
             else:
-                why = await self._why_without_files(request, plan)
+                why = await self._why_without_files(request, plan, now_s)
                 if not why:
                     return plan, ""
         if not dumps:
             raise dumps_only.NothingToSaveError(why)
         return await self.volumes.plan(volumes.with_items(dumps)), why
 
-    async def _why_without_files(self, request: StackTransferRequest, plan: StackVolumesPlan) -> str:
+    async def _why_without_files(self, request: StackTransferRequest, plan: StackVolumesPlan, now_s: float) -> str:
         """Why the request does not allow the planned backup of the files, or ""."""
         if request.never_stops and plan.view.stops:
             return dumps_only.why_stopping(plan.view.stops)
-        stopped = [item.volume for item in plan.items if item.is_stopped and not item.is_dump]
-        if request.is_frequent and stopped:  # it would hold back a service or job that starts meanwhile
-            return dumps_only.why_stopping([f"any writer of {volume}" for volume in stopped])
+        if request.is_frequent:
+            return why_without_files(plan, self.volumes.records.of_stack(plan.view.cluster, request.stack), now_s)
         if not request.must_be_quick:
             return ""
         cluster = plan.view.cluster

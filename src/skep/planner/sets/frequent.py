@@ -4,17 +4,22 @@ They have no due times that could be missed. The next one is due an interval aft
 so stacks that once had to take turns stay apart. All times are wall times.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from skep.model.durations import duration_text
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.transfers import StoredTransfer, TransferState, TransferStep
+from skep.model.transfers import StackVolumesPlan, StoredTransfer, TransferState, TransferStep
+from skep.planner.backups.long_freezes import cause_text, remedy_text
+from skep.planner.sets.dumps_only import why_stopping
 
 RESUME_S = 60.0
 """The pause after a backup has given way, in which the other work can begin."""
 
 BLOCKED_S = 60.0
 """How long a backup waits for its database, or for a job that uses its files. Other stacks wait for its node."""
+
+REFREEZE_S = 3 * 3600.0
+"""How long backups leave the files out after a freeze was too long. Each new attempt uploads a draft in vain."""
 
 BRIEF_S = 300.0
 """A backup that has run for longer is not expected to end soon."""
@@ -47,6 +52,23 @@ def why_blocked(files: StoredTransfer, now_s: float) -> str:
     if is_waiting and now_s - max(files.since_s, files.dumped_s) >= BLOCKED_S:
         return f"a job used the files for more than {duration_text(BLOCKED_S)}"
     return ""
+
+
+def why_without_files(plan: StackVolumesPlan, earlier: Iterable[StoredTransfer], now_s: float) -> str:
+    """Why a frequent backup leaves the planned files out, or "". `earlier` are the transfers of the stack's files."""
+    files = [item for item in plan.items if not item.is_dump]
+    # Even if no writer runs now, the stop would hold back a service or job that starts meanwhile.
+    writers = [f"any writer of {item.volume}" for item in files if item.is_stopped]
+    return why_stopping(writers) or _why_not_frozen(earlier, [item.volume for item in files if item.is_frozen], now_s)
+
+
+def _why_not_frozen(earlier: Iterable[StoredTransfer], frozen: Collection[str], now_s: float) -> str:
+    """Why a frequent backup does not try to freeze these volumes, or "". One long freeze may be due to a burst."""
+    last_two = sorted((stored.transfer for stored in earlier), key=lambda files: files.created_s)[-2:]
+    freezes = [files.long_freeze for files in last_two if files.long_freeze and files.long_freeze.volume in frozen]
+    if not freezes[1:] or abs(now_s - last_two[-1].ended_s) >= REFREEZE_S:
+        return ""
+    return f"{cause_text(freezes[-1])}. {remedy_text(freezes[-1])}"
 
 
 def last_fruitful(record: StackTransferRecord) -> StackTransfer | None:

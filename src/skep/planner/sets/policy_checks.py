@@ -322,6 +322,10 @@ def leaving_notes(
     if new is None:
         yield Remark(f"stack {stack} is no longer backed up as one. Its backups stay in repository {old.policy.to}")
         return
+    if old.policy.every_s and not (new.policy.every_s or new.policy.schedule):
+        yield Remark.warning(
+            f"without `every`, stack {stack} loses its nightly backup too. To keep it, write `backup: {new.policy.to}`"
+        )
     covered = {member.volume for member in new.data.members} | backup_policies(specs).keys()
     dumped = {member.volume for member in new.data.members if member.dumped_by}
     for member in old.data.members:

@@ -18,6 +18,7 @@ from skep.planner.backups.problems import SHOWN_S
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.schedules import LATE_MAX_S
 from skep.planner.sets.due_times import turn_s
+from skep.planner.sets.frequent import last_ordinary_good
 from skep.planner.sets.steps import BACKUP, DRILL, RESTORE
 
 OVERDUE = {BACKUP: "BackupOverdue", DRILL: "DrillOverdue"}
@@ -64,11 +65,11 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
     """The failures that no later success has made up for, newest first. Frequent backups have their own problem."""
     found = []
     passed: list[StackTransfer] = []
-    for transfer in (transfer for transfer in record.transfers if transfer.kind is kind):
+    for transfer in (transfer for transfer in record.ordinary if transfer.kind is kind):
         is_fixed = any(_makes_up_for(success, transfer) for success in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
-        elif transfer.state is TransferState.FAILED and not (is_fixed or transfer.is_frequent):
+        elif transfer.state is TransferState.FAILED and not is_fixed:
             found.append(transfer)
     return found
 
@@ -96,8 +97,8 @@ def _overdue_s(record: StackTransferRecord, kind: StackTransferKind, start: Sche
     Due times during the last success were skipped for it, so they do not count. A backup that did without its
     files has served its due time, until the files have had no backup for FILES_LATE_S.
     """
-    last = record.last_proof if kind is DRILL else (record.last_good or record.lost_backup)
-    own = [transfer for transfer in record.transfers if transfer.kind is kind]
+    last = record.last_proof if kind is DRILL else (last_ordinary_good(record) or record.lost_backup)
+    own = [transfer for transfer in record.ordinary if transfer.kind is kind]
     last_s = last.ended_s if last else 0.0
     if is_future(last_s, now_s):  # it must not put the alert off, so the success before it counts
         last_s = last_past_s((good.ended_s for good in own if good.is_complete), now_s)
