@@ -201,6 +201,9 @@ async def test_many_replicas_share_the_room_of_four(tmp_path: Path) -> None:
         web.task(f"web.{number}", *range(801))
     await web.stop()
     assert await web.texts("web.4") == [*map(str, range(1, 801))]
+    web.task("web.4", "scaled down", at_s=5)
+    await web.stop()
+    assert await web.texts("web.4") == [*map(str, range(1, 801)), "scaled down"]
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])

@@ -153,7 +153,6 @@ def _in_empty_folder(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pyte
 
 def test_the_printed_commands_load_the_dump(site: Site) -> None:
     said = site.download("db", "my shop.sql")
-    print(said)
     load = "\n".join(line for line in said.splitlines() if line.startswith("  "))
     [shell] = re.findall("Then open it with: (.*)", said)
     query = f"{shell.replace('-it', '')} -qAt -c '\\c shop' -c 'table orders'"

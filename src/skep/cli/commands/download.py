@@ -55,7 +55,7 @@ def download(
     tell(*(plain(f"Warning: {warning}") for warning in warnings))
     say(plain(f"Saved {started.title} as {target}."))
     if started.load:
-        _show_load(started, target)
+        _show_load(started, Path(target))
     say(*(plain(f"Note: {note}") for note in started.notes))
 
 
@@ -81,11 +81,11 @@ def _receive(stream: "_Stream", path: Path) -> tuple[Download, list[str]]:
         raise CommandError(f"{error}\nNothing was saved.") from error
 
 
-def _show_load(started: Download, target: str) -> None:
+def _show_load(started: Download, target: Path) -> None:
     """Print the commands as one chain, so that a container which has the name already gets no dump."""
     *first, last = map(plain, started.load)
     print_data("To load it into a new container on this computer, run:")
-    print_data(*(f"  {command} &&" for command in first), f"  {last} <{shlex.quote(target)}")
+    print_data(*(f"  {command} &&" for command in first), f"  {last} <{shlex.quote(str(target))}")
     print_data(plain(f"Then open it with: {started.shell}"))
 
 

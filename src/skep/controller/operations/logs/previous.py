@@ -120,8 +120,7 @@ class PreviousLogs:
         async with self._writing:
             uid = (await self.catalog.require(recording.key)).uid
             old = {packed.source: packed for packed in _decoded(await files.read(uid)).logs}
-            replicas = by_replica((old | new).values())
-            logs = [packed for own in replicas for packed in reversed(newest(own, _share(len(replicas))))]
+            logs = [*_trimmed((old | new).values(), {source.replica for source in new})]
             data = msgspec.msgpack.encode(_File(logs, warnings, int(self.clock.wall_s() * SECOND_NS)))
             await files.write(uid, data, {stored.uid for stored in await self.catalog.list(Kind.WORKLOAD)})
 
@@ -165,6 +164,14 @@ class PreviousLogs:
 def _share(replicas: int) -> int:
     """The bytes that are saved of each replica of a workload."""
     return min(REPLICA_BYTES, WORKLOAD_BYTES // max(1, replicas))
+
+
+def _trimmed(logs: Iterable[PackedLog], current: Collection[str]) -> Iterator[PackedLog]:
+    """Cut each replica's logs to its share. Replicas of earlier stops take nothing from the `current` ones."""
+    replicas = by_replica(logs)
+    for own in replicas:
+        sharers = current if own[0].source.replica in current else replicas
+        yield from reversed(newest(own, _share(len(sharers))))
 
 
 def _joined(outputs: Sequence[SavedOutput | _File]) -> SavedOutput:
