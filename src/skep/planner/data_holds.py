@@ -76,8 +76,9 @@ def _explain_trial(member: Member, noun: str) -> str:
     node = member.node.hostname or member.node.id
     return (
         f"{noun} {_name(member)} keeps the old copy of {', '.join(member.volumes)} until the services have run on the "
-        f"new one for {duration_text(TRIAL_S)}. To return to it, run `skep volume pin {volume} {node} --force`. To "
-        f"give it up, run `skep volume rm {volume} --node {node} --yes`"
+        f"new one for {duration_text(TRIAL_S)}, and while it is up with writes that are not saved. "
+        f"To return to it, run `skep volume pin {volume} {node} --force`. "
+        f"To give it up, run `skep volume rm {volume} --node {node} --yes`"
     )
 
 

@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.transfers import TransferStep
 from tests.fakes.instances import Machine
+from tests.sim.controller import workers
 from tests.sim.data.test_transfers import ASKED, view, with_overview
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
 from tests.sim.database import VOLUME
@@ -96,6 +98,17 @@ def test_the_notice_follows_a_machine_that_joins_again_with_the_copy(keeps_disk)
             assert UNSAVED not in await shop.problems(5)
 
     with_overview(test)()
+
+
+@with_shop
+async def test_a_rollout_keeps_a_returned_machine_until_its_copy_is_saved(shop):
+    old, _ = await restore_elsewhere(shop)
+    await bring_back(shop, old)
+    await shop.sim.apply(workers(2, Note="new"))
+    await shop.sim.clock.sleep(2 * TRIAL_S)
+    assert old.id in shop.sim.world.machines
+    await shop.do(BACKUP, node=old.id)
+    await shop.sim.until(lambda _: old.id not in shop.sim.world.machines, TRIAL_S)
 
 
 @with_shop

@@ -27,6 +27,7 @@ from skep.model.transfers import Reservation
 from skep.model.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
 from skep.planner.backups.marks import needs_fallback, released
+from skep.planner.backups.old_copies import can_still_be_saved
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.store.documents import SpecDocument
@@ -111,7 +112,10 @@ class _Guarded:
         return await self._advise(desired, replace(observed, members=members))
 
     async def _end_trials(self, volumes: set[str]) -> None:
-        """Release the fallbacks of those volumes whose services run well. The next observation shows that."""
+        """Release the fallbacks of those volumes whose services run well. The next observation shows that.
+
+        A copy with writes that nothing else has stays, unless its machine is dead and needs replacing.
+        """
         pins = self._guard.pins
         clusters = self._guard.clusters
         cluster = self._cluster
@@ -121,6 +125,8 @@ class _Guarded:
         data = await pins.read(cluster, manager, volumes)
         for node in data.nodes:
             for volume in sorted(volumes.intersection(summary_of(node).fallbacks)):
+                if can_still_be_saved(pins.transfers.document(cluster, volume), node):
+                    continue
                 if not needs_fallback(data, volume, self._guard.clock.wall_s()):
                     await change_mark(manager, node.id, volume, partial(released, marks_on(node)[volume]))
                     clusters.announce(cluster)

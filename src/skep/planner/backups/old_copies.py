@@ -87,6 +87,11 @@ def plan_view(transfer: Transfer) -> TransferPlanView:
     )
 
 
+def can_still_be_saved(document: StoredTransfers, node: Node) -> bool:
+    """Whether the node has an unsaved copy of the volume, and is not down."""
+    return node.state != "down" and any(copy.is_unsaved and copy.node_id == node.id for copy in document.old_copies)
+
+
 # --- Machines that join again
 
 
