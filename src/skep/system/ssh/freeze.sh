@@ -357,12 +357,7 @@ end_freeze() {
   start_health_watches
 }
 
-# --- Health after a thaw
-#
-# Docker marks a frozen container as unhealthy, and sends no event for that. If its next checks fail, its state stays
-# the same, so Swarm never learns of them. Until a check passes, a unit therefore acts in Swarm's place.
-
-readonly DEFAULT_RETRIES=3
+# --- Health after a thaw, which thawed.sh watches
 
 # Reads IDs of containers, and prints the ID and health of each that is a Swarm's task with a health check.
 checked_tasks() {
@@ -371,34 +366,15 @@ checked_tasks() {
   xargs -r docker container inspect --format "$format" | sed '/^$/d'
 }
 
-# A container that is still watched keeps its unit. A unit gets this script as its input, because `clean` removes it.
+# A container that is still watched keeps its unit. A unit gets its script as its input, because `clean` removes it.
 start_health_watches() {
   local id health
   while read -r id health; do
     systemd-run --quiet --collect --unit "skep-thawed-${id:0:12}" --description "skep: health after a freeze" \
-      --property Type=exec --property PartOf=docker.service --property "StandardInput=file:$work/freeze.sh" \
-      --setenv "CONTAINER=$id" --setenv "HEALTH_BEFORE=$health" "${UNIT_SETTINGS[@]}" \
-      "$BASH" -s watch_health "$attempt" 2>/dev/null || true
+      --property Type=exec --property PartOf=docker.service --property "StandardInput=file:$work/thawed.sh" \
+      --setenv "PATH=$PATH" --setenv "DOCKER_HOST=$DOCKER_HOST" \
+      "$BASH" -s "$id" "$health" 2>/dev/null || true
   done <health.before
-}
-
-# Stops the container once it has used up its check's retries. Ends when it is healthy or gone.
-watch_health() {
-  local found state health failures retries started period_ns excused=0
-  local format='{{with .State}}{{.Status}} {{.Health.Status}} {{.Health.FailingStreak}} {{.StartedAt}}{{end}}'
-  format+=' {{with .Config.Healthcheck}}{{.Retries}} {{json .StartPeriod}}{{end}}'
-  while sleep 3 && found=$(docker container inspect --format "$format" "${CONTAINER:?}"); do
-    read -r state health failures started retries period_ns <<<"$found"
-    [[ $state != paused ]] || continue
-    [[ $state == running && $health == unhealthy ]] || return 0
-    # After a freeze, Docker also counts the failures of a container that is still in its start period.
-    if [[ ${HEALTH_BEFORE:?} != healthy ]] && (($(date +%s%N) < $(date --date "$started" +%s%N) + period_ns)); then
-      excused=$failures
-    elif ((failures - excused >= (retries ? retries : DEFAULT_RETRIES))); then
-      echo "stopping container $CONTAINER, because $failures health checks in a row have failed"
-      docker stop "$CONTAINER" >/dev/null || true
-    fi
-  done
 }
 
 # --- settle
@@ -469,7 +445,7 @@ take_turn() {
 }
 
 case $action in
-  stage | end_freeze | watch_health) ;;
+  stage | end_freeze) ;;
   *)
     # shellcheck source=records.sh
     source "$work/records.sh"

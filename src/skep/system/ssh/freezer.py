@@ -58,6 +58,7 @@ require_folder
 output=$2.$1
 if [ ! -e $output ]; then
     [ -e freeze.sh ] || printf %s "$records" >records.sh
+    [ -e freeze.sh ] || printf %s "$thawed" >thawed.sh
     [ -e freeze.sh ] || {{ printf %s "$script" >script.new; mv script.new freeze.sh; }}
     setsid $launcher bash freeze.sh "$@" </dev/null >$output 2>&1 &
     await
@@ -95,6 +96,7 @@ def _settings(endpoint: str, order: FreezeOrder) -> str:
         "folder": f"{FREEZES}/{order.owner}",
         "script": _script("freeze.sh"),
         "records": _script("records.sh"),
+        "thawed": _script("thawed.sh"),
         "launcher": _AT_LOW_PRIORITY if order.is_frequent and not is_clean else "",
         "without_folder": f"{FreezeState.DONE} 0" if is_clean else f"{FreezeState.DISTURBED} 0 its files are gone",
         "export DOCKER_HOST": f"unix://{ssh_target(endpoint).path or '/var/run/docker.sock'}",
