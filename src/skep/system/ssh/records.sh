@@ -59,7 +59,7 @@ write_record() {
       epoch_of "volumes/$1/live" >"$record/epoch" &&
       echo "${REPOSITORY-}" >"$record/repository" &&
       touch --reference "$3" "$record/since" "$record/doubted" &&
-      cp "$2" "$record/files.new" &&
+      cat "$2" >"$record/files.new" &&
       mv "$record/files.new" "$record/files"
   ) || drop_record "$record"
 }
