@@ -15,6 +15,7 @@ from skep.model.errors import DisconnectedError, RejectedError
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Result, run_skep
+from tests.engines.git import git
 
 
 @dataclass
@@ -153,3 +154,11 @@ def test_no_entry_is_written_outside_or_through_a_link(laptop: Laptop) -> None:
         laptop.assert_fails("unsafe entry")
     laptop.offer_folder("l -> a", "l")
     laptop.assert_fails("File exists")
+
+
+@pytest.mark.parametrize(("ignored", "warns"), [("", True), ("target", False)])
+def test_a_download_that_git_would_commit_gets_a_warning(laptop: Laptop, ignored: str, warns: bool) -> None:
+    git(laptop.folder, "init")
+    (laptop.folder / ".gitignore").write_text(ignored)
+    result = laptop.download()
+    assert (result.code, "out of its git repository" in result.err) == (0, warns)

@@ -26,3 +26,9 @@ def is_tracked(folder: Path, path: Path) -> bool | None:
     """Whether git has a file of the folder in its index. None if git cannot tell."""
     listed = git_output(folder, "ls-files", "--", f":(literal){path.relative_to(folder)}")
     return None if listed is None else bool(listed)
+
+
+def would_be_added(path: Path) -> bool:
+    """Whether `git add --all` would take a new file or folder."""
+    options = ("--others", "--exclude-standard", "--directory")
+    return bool(git_output(path.parent, "ls-files", *options, "--", f":(literal){path.name}"))

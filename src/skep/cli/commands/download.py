@@ -18,6 +18,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import moment, plain, print_data, say, tell
 from skep.cli.volume_tables import short_id
 from skep.cli.websocket import session_messages
+from skep.installation.checkout import would_be_added
 from skep.model.downloads import Download
 from skep.model.sizes import size_text
 
@@ -38,7 +39,7 @@ def download(
 
     \b
     Examples:
-      skep stack download shop db shop.sql
+      skep stack download shop db ../shop.sql
       skep stack download shop web:/uploads/logo.png logo.png --at 2d
       skep stack download shop web:/uploads uploads
     """
@@ -52,6 +53,8 @@ def download(
             started, warnings = _receive(_Stream(messages), partial)
     except OSError as error:
         raise CommandError(f"cannot write {target}: {error.strerror}") from error
+    if would_be_added(Path(target)):
+        warnings.append(f"move {target} out of its git repository, or a commit may publish your data")
     tell(*(plain(f"Warning: {warning}") for warning in warnings))
     say(plain(f"Saved {started.title} as {target}."))
     if started.load:
