@@ -113,6 +113,7 @@ def test_a_fault_during_the_freeze_seals_no_torn_set(shop: Shop, fault: str) -> 
 
 
 def test_a_freeze_that_takes_too_long_gives_way_to_a_stop(shop: Shop) -> None:
+    shop.laptop.skep("stack", "backup", "shop", "--wait")  # the drafts of a first backup have no parent
     container, acknowledged = shop.container(), shop.round()
     with held_freezes(shop.host):
         done = shop.laptop.call("skep", "stack", "backup", "shop", "--wait")
