@@ -107,7 +107,8 @@ def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float) -> Ref
     whole = (backup for backup in sets_of(listing, newest.cluster, stack) if backup.is_whole)
     own = (backup for backup in whole if backup.origin == newest.origin)
     dumps = [] if newest.selected else _dump_choices(listing, newest)  # the sets of a selection include the dumps
-    return choice_refusal(f"stack {stack}", own, now_s, f"skep stack backups {stack}", dumps)
+    download = f"To get one file back and replace nothing, run `skep stack download {stack} SERVICE:PATH TARGET`"
+    return choice_refusal(f"stack {stack}", own, now_s, f"skep stack backups {stack}", [download, *dumps])
 
 
 def _dump_choices(listing: Listing, newest: BackupSet) -> list[str]:
