@@ -39,7 +39,7 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
     NoneType: (),
     bool: (False, True),
     int: (0, 3, 401, 2**23),
-    float: (0.0, 0.5, 7.25),
+    float: (0.0, 0.5, 7.25, 900.0),
     str: (
         "one",
         "two",
