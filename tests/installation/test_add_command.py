@@ -12,6 +12,7 @@ import pytest
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import RejectedError
+from skep.model.json import value_at
 from skep.specs.compose.reader import Stack
 from tests.cli.shell import Result, run_skep
 from tests.installation.folders import contents, make_folder, use_home
@@ -305,3 +306,23 @@ def test_an_interrupted_run_leaves_no_stack_and_can_be_repeated(secrets: Secrets
         assert "the disk is full" in run_skep("add", "shop", "../shop", *MOUNTS).err
     assert not list(Path("stacks").glob("*/"))
     added(secrets, FILES, *MOUNTS)
+
+
+@pytest.mark.guard
+def test_a_volume_gets_two_writers_only_by_the_advised_edit(secrets: Secrets) -> None:
+    def order() -> object:
+        [read] = read_stacks(secrets.folder, secrets)[0].stack.contents.services
+        return value_at(read.body, "UpdateConfig", "Order")
+
+    warnings = add(web("expose: [80], healthcheck: {test: check}, volumes: [./media:/media]"), *DOMAIN).err
+    [edit] = re.findall(r"shop_web can lose requests.* add `(.+)`: for uploads, never for SQLite", warnings)
+    assert order() is None
+    file = Path("stacks/shop/compose.yaml")
+    file.write_text(file.read_text().replace("  web:\n", f"  web:\n    {edit}\n"))
+    assert order() == "start-first"
+
+
+def test_a_checked_service_without_a_volume_has_no_gap() -> None:
+    result = add(web("expose: [80], healthcheck: {test: check}"), *DOMAIN)
+    assert result.code == 0
+    assert "lose requests" not in result.err

@@ -25,6 +25,7 @@ from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE
 from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
 from skep.model.paths import path_key
+from skep.planner.stacks.domains import gap_note
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.host import absolute
@@ -84,6 +85,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     draft.warnings += _port_warnings(stack)
     if route:
         draft.warnings += _proxy_warnings(stack, route)
+    draft.warnings += _gap_warnings(stack)
     return Addition(draft, stack)
 
 
@@ -145,6 +147,16 @@ def _port_warnings(stack: Stack) -> Iterator[str]:
     if ports := [port for service in stack.contents.services for port in open_ports(service.body)]:
         advice = "To close a service's ports, give it `ports: !override []`"
         yield f"a deploy opens these ports to everybody: {ports_text(ports)}. {advice}"
+
+
+def _gap_warnings(stack: Stack) -> Iterator[str]:
+    """The services whose releases interrupt a domain.
+
+    Only the user can let two containers share a volume: no file of a project shows that it will never hold SQLite.
+    """
+    for service in stack.contents.services:
+        if note := gap_note(service, rolls_back=False):
+            yield note
 
 
 def _proxy_warnings(stack: Stack, route: Route) -> Iterator[str]:

@@ -200,7 +200,7 @@ def gap_cause(service: StackService, *, rolls_back: bool) -> str:
 def _overlap_advice(*, is_checked: bool) -> str:
     """The sentence that names Docker's key for a release without a gap."""
     keys = "`deploy: {update_config: {order: start-first}}`" + ("" if is_checked else " and a `healthcheck`")
-    return f". If both may use the volume at once, add {keys}: for uploads, never for a database's files"
+    return f". If both may use the volume at once, add {keys}: for uploads, never for SQLite or a database's files"
 
 
 def _failure_risk(service: StackService) -> str:
