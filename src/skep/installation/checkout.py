@@ -1,6 +1,8 @@
-"""Asks the user's git about a folder on this machine."""
+"""Asks the user's git about a folder on this machine, and names the user for locks and stamps."""
 
+import getpass
 import os
+import socket
 import subprocess
 from pathlib import Path
 
@@ -44,3 +46,12 @@ def person_at(folder: Path) -> str:
     name = git_output(folder, "config", "user.name") or ""
     printable = "".join(character if character.isprintable() else " " for character in name)
     return " ".join(printable.split())[:PERSON_MAX].rstrip()
+
+
+def account_name() -> str:
+    """The user and the computer, as in `ann@laptop`."""
+    try:
+        user = getpass.getuser()
+    except (KeyError, OSError):
+        user = str(os.getuid())
+    return f"{user}@{socket.gethostname()}"

@@ -5,8 +5,7 @@ import time
 from collections.abc import Iterable
 from dataclasses import replace
 
-from skep.installation.account import account_name
-from skep.installation.checkout import person_at
+from skep.installation.checkout import account_name, person_at
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.marker import Marker

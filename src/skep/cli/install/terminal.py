@@ -16,8 +16,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import flush, plain, say, tell, without_controls
 from skep.cli.polling import POLL_S
 from skep.cli.question import ask
-from skep.installation.account import account_name
-from skep.installation.checkout import person_at
+from skep.installation.checkout import account_name, person_at
 from skep.model.errors import SkepError
 
 _TAIL_BYTES = 4096
