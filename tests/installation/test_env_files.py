@@ -120,3 +120,13 @@ def test_many_variables_cost_no_more_readings_than_one(secrets: Secrets, stack: 
     with patch.object(stack_env, "read_folder", wraps=stack_env.read_folder) as reader:
         change = stack_env.change_variables(secrets, "shop", {f"V{number}": "1" for number in range(30)})
     assert (len(change.unused), reader.call_count) == (unused, 3)
+
+
+def test_the_list_of_an_unreadable_stack_says_what_it_may_lack(secrets: Secrets) -> None:
+    FILE.write_text(web("env_file: ../../secrets/web.age", "imgae: web"))
+    secrets.put("web", b"A=1\n")
+    result = run_skep("env", "shop")
+    assert result.code == 0
+    assert "may have variables in other files" in result.err
+    assert "imgae" in result.err
+    assert "has no variables" not in result.err

@@ -12,6 +12,7 @@ import pytest
 
 from skep.cli.board import Board
 from skep.cli.errors import CommandError
+from skep.cli.failed_release import may_roll_back, ways_back
 from skep.cli.install.builds import builds_of
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.short.console import ShortTerminal
@@ -119,7 +120,7 @@ class Shop:
 @pytest.fixture
 def shop(site: Site, monkeypatch: pytest.MonkeyPatch) -> Shop:
     monkeypatch.setattr("skep.cli.wait.active_board", lambda: Mock(Board))
-    monkeypatch.setattr("skep.cli.wait.last_outputs", lambda _, names, *__, **___: [f"Output of {names}"])
+    monkeypatch.setattr("skep.cli.wait.last_outputs", lambda _, names, *__, **___: [f"Output of {list(names)}"])
     for check in ("_require_installed", "_require_repositories"):  # no install has set this server up
         monkeypatch.setattr(ApiRelease, check, lambda _: None)
     return Shop(site)
@@ -240,3 +241,18 @@ def test_builds_share_a_warning_that_each_has(capsys: pytest.CaptureFixture[str]
 def test_a_long_line_breaks_between_words_and_never_in_a_command() -> None:
     assert [*broken(FIX, 40)] == ["  Fix the cause, and run", "      `skep deploy shop`."]
     assert [*broken("  service  web  created", 40)] == ["  service  web  created"]
+
+
+def test_unread_copies_are_named_and_fail_no_release(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skep.cli.install.short.steps.copies_of", Mock(side_effect=CommandError("no response")))
+    shop.keep_only_web()
+    lines = shop.deploy("1")
+    assert "  Note: the time and size of the copies of shop could not be read: no response" in lines
+    assert "skep:" not in str(lines)
+
+
+def test_an_unread_history_does_not_hide_the_rollback() -> None:
+    client = Mock(get=Mock(side_effect=CommandError("no response")))
+    assert may_roll_back(client, "shop")
+    [advice] = ways_back(client, [{"name": "shop"}])
+    assert "`skep rollback shop --dry-run`" in advice

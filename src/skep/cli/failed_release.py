@@ -50,7 +50,10 @@ def ways_back(client: Client, stacks: Iterable[View]) -> Iterator[str]:
     """
     for stack in stacks:
         history = _history(client, stack["name"])
-        if history and history[0].get("restores"):
+        if history is None:
+            command = plain(suggest.roll_back(stack["name"]))
+            yield f"The history could not be read. To see whether a rollback would help, run `{command} --dry-run`."
+        elif history and history[0].get("restores"):
             retry = plain(f"skep stack retry {stack['name']} --wait")
             yield f"To complete the rollback to generation {history[0]['restores']}, fix the cause, and run `{retry}`."
         elif _has_target(history):
@@ -59,17 +62,18 @@ def ways_back(client: Client, stacks: Iterable[View]) -> Iterator[str]:
             yield f"To roll back, run `{command} --wait`."
 
 
-def can_roll_back(client: Client, stack: str) -> bool:
-    """Whether the stack is known to have an earlier deploy that has succeeded."""
-    return _has_target(_history(client, stack))
+def may_roll_back(client: Client, stack: str) -> bool:
+    """Whether the stack has an earlier deploy that has succeeded. True if that is unknown: a rollback checks it."""
+    history = _history(client, stack)
+    return history is None or _has_target(history)
 
 
-def _history(client: Client, stack: str) -> list[View]:
-    """The stack's revisions, newest first. Empty if they cannot be read."""
+def _history(client: Client, stack: str) -> list[View] | None:
+    """The stack's revisions, newest first. None if they cannot be read."""
     try:
         return [*client.get(f"/v1/stacks/{quoted(stack)}/history", HISTORY_TIMEOUT_S)]
     except CommandError:
-        return []
+        return None
 
 
 def _has_target(history: Sequence[View]) -> bool:

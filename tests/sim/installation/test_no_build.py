@@ -3,9 +3,11 @@
 import asyncio
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from skep.cli import polling
 from skep.cli.commands.lifecycle import restart_stack, restart_workload
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import builds_of
@@ -271,3 +273,24 @@ def test_a_restart_names_a_pending_change(
     monkeypatch.setenv("SKEP_AGE_KEY", "wrong")
     restart_stack(laptop, "shop", **flags)
     assert "could not be compared" in capsys.readouterr().err
+
+
+def test_a_wait_without_a_result_warns(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("skep.cli.install.release.time", vars(polling)["time"])  # the virtual clock
+    get = shop.laptop.get
+
+    def told(history: Mock) -> str:
+        def answer(path: str, *more: Any) -> Any:
+            return history(path) if path.endswith("/history") else get(path, *more)
+
+        monkeypatch.setattr(shop.laptop, "get", answer)
+        with pytest.raises(RefusedError, match="no build of shop/"):
+            shop.command(StackOptions(no_build=True, timeout_s=1)).preview([])
+        return capsys.readouterr().err
+
+    assert "last release" not in told(Mock(wraps=get)), "the stack is new"
+    assert "has ended: damaged" in told(Mock(side_effect=CommandError("damaged")))
+    assert "has not ended" in told(Mock(return_value=[{"result": "deploying"}]))
+    assert "has not ended" not in told(Mock(side_effect=[[{"result": "deploying"}], [{"result": "failed"}]]))

@@ -3,7 +3,6 @@
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from pathlib import Path
 
 from skep.cli.commands.secrets import announce_format, history_advice, untracked_warning
@@ -38,9 +37,13 @@ def ls(stack: str, file_name: str, form: str) -> None:
     emit([{"name": name} for name in names], form, lambda: names)
     if form != "table" or file_name:
         return
-    others: list[str] = []
-    with suppress(SkepError):  # the list needs neither a valid stack nor, for a plain file, the key
-        others = list(other_files(read_one_stack(folder, stack)))
+    try:
+        others = other_files(read_one_stack(folder, stack))
+    except SkepError as error:  # the list needs neither a valid stack nor, for a plain file, the key
+        tell(f"skep: warning: stack {stack} cannot be read, and may have variables in other files:")
+        for line in str(error).splitlines():
+            tell(f"  {plain(line)}")
+        return
     for other in others:
         tell(f"For the variables of another file, run `skep env ls {stack} --file {shlex.quote(other)}`.")
     if not names and not others:

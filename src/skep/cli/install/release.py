@@ -2,13 +2,13 @@
 
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from typing import TypeVar
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.builds import ancestry_warnings, announce_or_warn, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.logins import ServerLogins
@@ -102,7 +102,7 @@ class ApiRelease:
     def _await_release(self, name: str) -> None:
         """Wait for a release that has outlived its command. Its result decides which builds the stack runs.
 
-        An error or a timeout only ends the wait: the stack may be new, and the server refuses a mix of builds.
+        An error or a timeout is only a warning, because the server refuses a mix of builds.
         """
 
         def is_deploying() -> bool:
@@ -110,13 +110,16 @@ class ApiRelease:
             return bool(history) and history[0]["result"] == "deploying"
 
         polls = poll(self._client, is_deploying, say, deadline_s=time.monotonic() + self.options.timeout_s)
-        with suppress(CommandError):
+        try:
             if not next(polls):
                 return
             tell(f"stack/{name}: waiting for its last release to end")
-            for is_under_way in polls:
-                if not is_under_way:
-                    return
+            if all(polls):
+                tell(f"skep: warning: the last release of stack/{name} has not ended within the timeout")
+        except CommandError as error:
+            is_new = isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND
+            if not is_new:
+                tell(plain(f"skep: warning: cannot tell whether the last release of stack/{name} has ended: {error}"))
 
     def _begin_short_report(self, plan: StacksPlan) -> list[str]:
         """Prepare the report of the steps, and return the short plan."""

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from skep.cli.client import Client
 from skep.cli.domain_lines import Domain, domains, notes, results_text
 from skep.cli.errors import CommandError
-from skep.cli.failed_release import can_roll_back
+from skep.cli.failed_release import may_roll_back
 from skep.cli.install.short.plan import joined
 from skep.cli.install.short.wrapping import fitted
 from skep.cli.output import INDENT, localised, plain
@@ -128,12 +128,12 @@ class FailedRelease:
                 yield f"Warning: {notice}."
 
     def _advice(self, found: Sequence[Domain]) -> Iterator[str]:
-        """Advise a rollback only if that has something to bring back."""
+        """Advise a rollback only if that may have something to bring back."""
         if self._is_held:
             return
         name = self.stack["name"]
         is_unharmed = self._old() == {*self.replaced} and not any(domain.is_down for domain in found)
-        if self._rollback or is_unharmed or not can_roll_back(self.client, name):
+        if self._rollback or is_unharmed or not may_roll_back(self.client, name):
             flags = "" if self.builds else " --no-build"
             yield f"Fix the cause, and run `{suggest.deploy(suggest.SiteKind.FOLDER, name)}{flags}`."
         else:

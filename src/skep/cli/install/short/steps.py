@@ -5,7 +5,6 @@ The server times copies and backups. Any other step lasts from the one before it
 
 import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from skep.cli.board import tell_above
@@ -131,16 +130,24 @@ class ReleaseSteps:
     def _end_preparation(self, release: _Release, deploy: View) -> None:
         release.is_prepared = True
         release.since_s = time.monotonic()
-        images = {build.image for build in release.stack.stack.builds}.intersection(self._new_images)
-        with suppress(CommandError):  # the step only adds to the report
-            if images and (copies := copies_of(self._client, self._cluster, images)):
-                took_s = max(copy["endedSeconds"] for copy in copies) - min(copy["beganSeconds"] for copy in copies)
-                size = size_text(sum(copy["sentBytes"] for copy in copies))
-                hosts = len({copy["node"] for copy in copies})
-                self._print(release, "copied", took_s, f"{size} to {hosts} {'host' if hosts == 1 else 'hosts'}")
+        self._print_copies(release)
         if deploy["backupId"]:
             limit = " (only the dumps, no files)" if deploy["dumpsOnly"] else ""
             self._print(release, "backed up", deploy["backupSeconds"], deploy["backupId"] + limit)
+
+    def _print_copies(self, release: _Release) -> None:
+        images = {build.image for build in release.stack.stack.builds}.intersection(self._new_images)
+        try:
+            copies = copies_of(self._client, self._cluster, images) if images else []
+        except CommandError as error:  # the step only adds to the report
+            note = f"Note: the time and size of the copies of {release.stack.spec.name} could not be read: {error}"
+            tell_above(*fitted([INDENT + plain(note)]))
+            return
+        if copies:
+            took_s = max(copy["endedSeconds"] for copy in copies) - min(copy["beganSeconds"] for copy in copies)
+            size = size_text(sum(copy["sentBytes"] for copy in copies))
+            hosts = len({copy["node"] for copy in copies})
+            self._print(release, "copied", took_s, f"{size} to {hosts} {'host' if hosts == 1 else 'hosts'}")
 
     def _finish(self, view: View, views: Mapping[str, View]) -> None:
         """Print the last steps of a stack that the wait has found ready, and the remarks on its services."""
