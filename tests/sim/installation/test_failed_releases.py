@@ -271,9 +271,23 @@ def test_only_a_supplied_start_period_is_a_limit(shop: Shop, check: dict[str, st
     assert shop.results() == ["succeeded", "failed", "succeeded"]
 
 
+def test_an_upgrade_keeps_a_rollback_despite_a_written_start_period(shop: Shop) -> None:
+    """0.6 has delivered a written period of 5 minutes just like a supplied one."""
+    shop.top["x-skep"] = {"compose": True}
+    shop.web["healthcheck"] = {"test": "check"}
+    shop.release("1")
+    shop.release("2")
+    shop.command("rollback")
+    containers = shop.containers()
+    shop.web["healthcheck"]["start_period"] = "5m"
+    shop.write("2")
+    shop.laptop.install()
+    assert shop.containers() == containers
+
+
 @pytest.mark.slow
-def test_the_mark_of_a_written_start_period_restarts_nothing(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stack of 0.6 lacks the mark, and the server that plans its upgrade refuses it."""
+def test_the_option_of_a_written_start_period_restarts_nothing(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stack of 0.6 lacks the option, and the server that plans its upgrade refuses it."""
 
     def post_to_older(route: str, body: dict[str, Any], *more: Any) -> Any:
         if "OwnStartPeriod" in json.dumps(body):
@@ -288,11 +302,12 @@ def test_the_mark_of_a_written_start_period_restarts_nothing(shop: Shop, monkeyp
     shop.release("1")
     containers = shop.containers()
     shop.web["healthcheck"]["start_period"] = "5m"
+    shop.services["other"] = {"deploy": {"replicas": 0}}  # the option alone deploys nothing
     shop.write("1")
     with monkeypatch.context() as older:
         older.setattr(shop.laptop, "post", post_to_older)
         plan = shop.laptop.plan()
-    assert "2 services unchanged" in plan
+    assert "1 service created, 2 unchanged" in plan
     shop.laptop.install()
     assert shop.results() == ["succeeded", "succeeded"]
     assert (shop.containers(), shop.migrations()) == (containers, 1)

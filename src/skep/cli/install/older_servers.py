@@ -10,7 +10,7 @@ from typing import TypeVar
 from skep.model.backup_policy import AUTO, WITHOUT_STOP, BackupPolicy, While
 from skep.model.defaults import OLD_DEFAULTS
 from skep.model.stack import StackContents, StackService
-from skep.specs.compose.folder import FolderStack
+from skep.specs.compose.folder import FolderStack, contents_before_0_7
 
 Policy = TypeVar("Policy", bound=BackupPolicy)
 
@@ -24,9 +24,7 @@ def without_compose_key(stack: FolderStack) -> FolderStack:
 
 def without_own_start_periods(stack: FolderStack) -> FolderStack:
     """The stack for a server before 0.7, which treats all start periods alike."""
-    contents = stack.spec.contents
-    services = tuple(replace(one, options=replace(one.options, own_start_period=False)) for one in contents.services)
-    return _with_contents(stack, replace(contents, services=services))
+    return _with_contents(stack, contents_before_0_7(stack.spec.contents))
 
 
 def without_request_alerts_key(stack: FolderStack) -> FolderStack:

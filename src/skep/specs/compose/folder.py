@@ -11,6 +11,7 @@ from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
+from skep.model.stack import StackContents
 from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
 from skep.specs.parse import SourceFile, parse
@@ -123,7 +124,22 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
     ignored = (Fault(f"is not merged into {file}", file=f"{STACKS}/{name}/{entry}") for entry in overrides)
     stack = replace(stack, warnings=(*stack.warnings, *ignored))
     spec = StackSpec(name, stack.contents, cluster, resolve_image="changed")
-    return FolderStack(file, stack, spec, files.digest(text.encode()))
+    return FolderStack(file, stack, spec, _mark(name, stack.contents, files))
+
+
+def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
+    """The mark, which every release must derive alike. Otherwise an upgrade deploys the stack, and undoes a rollback.
+
+    So it leaves out the options that earlier releases did not take from the same files.
+    """
+    text = request_text(StackSpec(name, contents_before_0_7(contents)))
+    return files.digest(text.encode())
+
+
+def contents_before_0_7(contents: StackContents) -> StackContents:
+    """The contents as earlier releases read them, which treat all start periods alike."""
+    services = tuple(replace(one, options=replace(one.options, own_start_period=False)) for one in contents.services)
+    return replace(contents, services=services)
 
 
 def _env_secret(files: FolderFiles, path: str) -> str | None:
