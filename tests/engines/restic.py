@@ -40,10 +40,10 @@ def build_rest_server(engine: HostEngine, image: str) -> str:
     return engine.import_image(image, [Entry("usr/bin/rest-server", program), *needed], "VOLUME /data")
 
 
-def read(repository: Path, *arguments: str) -> str:
-    """The output of plain restic on the files of a repository that has PASSWORD."""
+def read(repository: Path, *arguments: str, password: str = PASSWORD) -> str:
+    """The output of plain restic on the files of a repository."""
     command = [programs() / "restic", "--no-cache", "--repo", repository, *arguments]
-    env = os.environ | {"RESTIC_PASSWORD": PASSWORD}
+    env = os.environ | {"RESTIC_PASSWORD": password}
     return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True, timeout=WITHIN_S).stdout
 
 

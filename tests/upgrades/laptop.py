@@ -15,7 +15,7 @@ from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
 from skep.installation.key_rotation import plan_rotation, rotate
 from skep.installation.scaffold import NewHost, Scaffold
-from skep.installation.secrets import Secrets
+from skep.installation.secrets import Secrets, previous_files
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_records, read_stacks
 from skep.model.build_record import BuildRecord, encode_records
@@ -31,7 +31,10 @@ BUILD = BuildRecord(
 )
 CHECKED_BUILD = replace(BUILD, ignored=("dist/app.js",), healthcheck=True)
 UNROTATED = "unrotated"
-"""A copy of the folder from before the rotation of its key, which raises the format. It lacks the `STACK_FILES`."""
+"""A copy of the folder from before the rotation of its key, which raises the format.
+
+It lacks the `STACK_FILES`, and the `SOURCE`, which overrides `build_record`.
+"""
 
 CENTURY_DAYS = 36_500
 
@@ -53,6 +56,11 @@ secrets = {RESTIC_PASSWORD_FILE = "password"}
 username = "ann"
 password_file = "secrets/password.age"
 
+[notify.ops]
+url = "https://alerts.example.org"
+secret_file = "secrets/password.age"
+"""
+SOURCE = """
 [source]
 url = "https://git.example.org/ops/own.git"
 branch = "live"
@@ -61,10 +69,6 @@ interval = "5m"
 prune = true
 username = "ann"
 password_file = "secrets/password.age"
-
-[notify.ops]
-url = "https://alerts.example.org"
-secret_file = "secrets/password.age"
 """
 
 DIARY = """\
@@ -151,6 +155,29 @@ services:
     healthcheck: {test: redis-cli -h cache ping}
 """
 """A Compose file that the new defaults adapt to a Swarm."""
+INCLUDED = """\
+services:
+  web:
+    image: app:3
+    env_file: .env.production
+    healthcheck: {test: check, start_period: 5m}
+    secrets: [password]
+    volumes: [.:/app, ./media:/media]
+secrets:
+  password: {file: password.txt}
+"""
+ADDED = """\
+x-skep: {compose: true}
+include:
+  - path: [./project.yaml]
+services:
+  web:
+    env_file: !override [../../secrets/env.age]
+    volumes: !override [./media:/media]
+secrets:
+  password: !override {file: ../../secrets/password.age}
+"""
+"""The corrections of `INCLUDED`, in the shape that `skep add` writes."""
 WITH_FILES = stack_file(
     {"image": "app:${TAG}", "configs": ["ca"], "x-skep": {"url": "https://shop.example.org", "ca_file": "ca.pem"}},
     configs={"ca": {"file": "ca.pem"}},
@@ -161,12 +188,15 @@ def write(home: Path) -> None:
     """The installation has the name of the scenario's cluster `own`."""
     manager, worker = (NewHost(SshTarget(address, "admin"), address) for address in ("192.0.2.11", "192.0.2.12"))
     folder = Scaffold(home / "own", "own", "ops@example.org", {"XDG_CONFIG_HOME": str(home)}).write([manager], [worker])
-    folder.settings_path.write_text(TOP_SETTINGS + folder.settings_path.read_text() + SETTINGS)
+    folder.settings_path.write_text(TOP_SETTINGS + folder.settings_path.read_text() + SETTINGS + SOURCE)
     _write_certificates(_unlock(home))
     _unlock(home).put("password", PASSWORD.encode())
-    _unlock(home).put("env", b"TOKEN=1\n")
+    _unlock(home).put("env", b"TOKEN=0\n")
+    _unlock(home).put("env", b"TOKEN=1\n", replace=True)
     files = {f"written-{number}/compose.yaml": json.dumps(file) for number, file in enumerate(STACK_FILES)} | {
         "adapted/compose.yaml": ADAPTED,
+        "added/compose.yaml": ADDED,
+        "added/project.yaml": INCLUDED,
         "diary/compose.yaml": DIARY,
         "notes/compose.yaml": NOTES,
         "notes/.env": f"PASSWORD={PASSWORD}\n",
@@ -191,6 +221,8 @@ def write(home: Path) -> None:
 def rotate_key(home: Path) -> None:
     """Keep the copy `UNROTATED`, and give the folder its second key."""
     shutil.copytree(home, home / UNROTATED, ignore=shutil.ignore_patterns("written-*"))
+    settings = Folder.at(home / UNROTATED / "own").settings_path
+    settings.write_text(settings.read_text().removesuffix(SOURCE))
     secrets = _unlock(home)
     environ = {"XDG_CONFIG_HOME": str(home)}
     rotate(secrets, plan_rotation(secrets, environ), environ, lambda: None)
@@ -237,6 +269,8 @@ def facts(home: Path) -> dict[str, object]:
         "keys": {build.name: keys_digest(secrets.folder, build, secrets.key.digest) for build in builds},
         "defaults": asdict(secrets.folder.marker.defaults),
         "firewall": asdict(settings.firewall),
+        "records_on_servers": settings.records_on_servers,
+        "previous": [secrets.decrypt(file).decode() for file in previous_files(secrets.folder, "env")],
         UNROTATED: facts(home / UNROTATED) if (home / UNROTATED).exists() else None,
     }
     return json.loads(json.dumps(found))  # a recording has lists in place of tuples

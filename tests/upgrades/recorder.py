@@ -25,6 +25,7 @@ from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually
 from tests.e2e.world import World
+from tests.engines import restic
 from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.ports import reserved_port
@@ -56,6 +57,8 @@ endpoints = ["unix://{HOME}/own/e.sock"]
 """
 
 SETS = [f"stacks/{name}/backups?stored=true" for name in laptop.DELIVERED]
+BUILD_RECORDS = "build-records?cluster=own&stack=notes"
+REPOSITORY_FOLDERS = ("repository", "second")
 STATE_FILES = ("skep.db", "skep.toml", "m/*.tags.json", "instances/*")
 
 UNREAD = frozenset({"TLSInfo", "RegistryConfig", "Plugins", "GraphDriver", "MaskedPaths", "ReadonlyPaths", "Warnings"})
@@ -102,11 +105,12 @@ def record(commit: str, target: Path) -> None:
         _write(target / "world.json", _world(user, own))
     (target / "specs.jsonl").write_text(golden.lines())
     _write(target / "samples.json", stored.encoded())
+    _write(target / "snapshots.json", _snapshots())
 
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:
     HOME.mkdir(mode=0o700)
-    for folder in ("own", "files", "repository", "second"):
+    for folder in ("own", "files", *REPOSITORY_FOLDERS):
         (HOME / folder).mkdir()
     for name, engine in (("host", host), ("own", own)):
         (folder_of(HOME, name) / "e.sock").symlink_to(engine.folder / "docker.sock")
@@ -149,8 +153,20 @@ def _told(skep: Server) -> dict[str, Any]:
     for route in SETS:
         backups = ask(skep.socket, f"/v1/{route}")
         answers[route] = {name: backups[name] for name in ("sets", "transfers", "lastProof")}
+    (records,) = ask(skep.socket, f"/v1/{BUILD_RECORDS}")
+    answers[BUILD_RECORDS] = [{name: records[name] for name in ("onServers", "running", "newest")}]
     assert all(answers.values()), answers
     return {"views": views, "histories": histories, "answers": answers}
+
+
+def _snapshots() -> dict[str, Any]:
+    """restic's listing of both repositories, and the release's reading of it."""
+    snapshots = []
+    for folder in REPOSITORY_FOLDERS:
+        snapshots += json.loads(restic.read(HOME / folder, "snapshots", "--json", password=laptop.PASSWORD))
+    listed = stored.listed(snapshots)
+    assert all(listed.values()), listed
+    return {"snapshots": snapshots, "listed": listed}
 
 
 def _is_pruned(skep: Server) -> bool:

@@ -1,6 +1,7 @@
 """The commands that a release runs before it is recorded. They leave the state that can stay at rest.
 
 The recording is served years later, so nothing may fall due or call out. `stored.py` has samples of the other state.
+That includes the state of `every` and of domains.
 The clusters are `managers`, a Swarm that skep forms; `own`, a Swarm from the settings; and `plain`, a plain Engine.
 """
 
@@ -8,6 +9,7 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from skep.cli.build_records import send_records
 from skep.cli.client import Client
 from skep.cli.install.builds import builds_of, copy_builds
 from skep.cli.install.stacks.deploys import deliver_stacks
@@ -80,7 +82,8 @@ def play(user: User, own: HostEngine) -> None:
 def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     """Stacks arrive as from `skep install`, and each gets a set with a dump and a proof. The restore marks its node.
 
-    The set of `notes` also saves its build. The folder's key is rotated after the deliveries, which must stay current.
+    The set of `notes` also saves its build. The servers keep its record, and save that as a release.
+    The folder's key is rotated after the deliveries, which must stay current.
     """
     laptop.write(home := user.skep.state / "laptop")
     restic.build_restic(own)
@@ -89,8 +92,11 @@ def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     stacks = laptop.delivered(home)
     for build in builds_of(stacks):
         own.docker("tag", IMAGE, build.image)
-    copy_builds(Client(user.skep.socket), "own", builds_of(stacks))
-    deliver_stacks(Client(user.skep.socket), stacks, StackOptions(timeout_s=WITHIN_S))
+    client = Client(user.skep.socket)
+    client.person = lambda: "Ann Example"
+    copy_builds(client, "own", builds_of(stacks))
+    send_records(client, [stack for stack in stacks if stack.stack.builds], on_servers=True, are_fresh=True)
+    deliver_stacks(client, stacks, StackOptions(timeout_s=WITHIN_S))
     for name in laptop.DELIVERED:
         for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
             user.skep.run("stack", *command, name, *WAIT)

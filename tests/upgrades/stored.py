@@ -45,6 +45,7 @@ from skep.model.transfers import StoredTransfers
 from skep.model.upkeep import UpkeepRecord
 from skep.model.urls import UrlRecord
 from skep.model.volumes import Pin
+from skep.planner.backups.restic_tags import listing_of
 from skep.store import documents
 from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
 from skep.system.ssh.keys import HOST_KEYS
@@ -144,6 +145,13 @@ def unread(path: str, value: bytes) -> list[str]:
     if (kind := _BY_FOLDER[path.partition("/")[0]]) is None:
         return []
     return lost(json.loads(value)["body"], json.loads(msgspec.json.encode(documents.decode(kind, value))), path)
+
+
+def listed(snapshots: list[Any]) -> Any:
+    """The sets, builds and releases that skep reads from restic's listing of a repository, as JSON."""
+    listing = listing_of(snapshots, origin="")
+    found = {"sets": listing.sets, "builds": listing.builds, "releases": listing.releases}
+    return json.loads(msgspec.json.encode(found))
 
 
 def lost(before: Any, after: Any, path: str) -> list[str]:

@@ -11,6 +11,7 @@ import pytest
 
 from skep.cli.client import Client
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.planner.installation.refusals import release_order
 from tests.conditions import until
 from tests.e2e.machine import ask
 from tests.upgrades import laptop
@@ -24,6 +25,13 @@ VIEW = ("generation", "observedGeneration", "converged", "desired", "current", "
 REVISION = ("generation", "who", "whenSeconds", "why", "removed", "spec", "result", "image", "restorable")
 """Fields of the API that hold facts. The others are messages, which a release may reword."""
 
+NEWEST = max(RECORDED, key=release_order)
+SERVED = [
+    pytest.param(release, store, marks=() if store == "sqlite" or release == NEWEST else pytest.mark.slow)
+    for release in RECORDED
+    for store in STORES
+]
+
 
 def facts(views: Mapping[str, Object]) -> Object:
     return {
@@ -35,7 +43,7 @@ def facts(views: Mapping[str, Object]) -> Object:
 
 
 def revisions(history: list[Object]) -> list[Object]:
-    return [{name: revision[name] for name in REVISION} for revision in history]
+    return [{name: one[name] for name in REVISION} | {"person": one.get("person", "")} for one in history]
 
 
 async def get(skep: Upgraded, path: str) -> Any:
@@ -70,8 +78,7 @@ async def test_every_field_of_every_document_is_read(release: str, store: str) -
     assert [field for path, value in documents.items() for field in unread(path, value)] == []
 
 
-@pytest.mark.parametrize("store", STORES)
-@pytest.mark.parametrize("release", RECORDED)
+@pytest.mark.parametrize(("release", "store"), SERVED)
 async def test_the_server_shows_the_same_and_changes_nothing(release: str, store: str) -> None:
     told = told_by(release)
     async with upgraded(release, store) as skep:

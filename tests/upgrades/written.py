@@ -224,6 +224,12 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({}, {"x-skep": {"backup": {"to": "offsite", "while": "frozen"}}}),
     stack_file({"deploy": {"mode": "replicated-job"}}, **USUAL_SETS),
     stack_file({"deploy": {"mode": "replicated-job"}, "x-skep": {"rollback": "restore"}}),
+    stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "every": "15m"}}}),
+    stack_file({}, **{"x-skep": {"backup": {**BACKUP, "every": "1h30m", "keep": {"hourly": 0, "monthly": 12}}}}),
+    stack_file({"x-skep": DOMAIN | {"request_alerts": False}}),
+    stack_file({"x-skep": {"domain": "shop.example.org/media", "port": 80}}),
+    stack_file({"x-skep": {"domain": ["api.example.org", "Example.org/API/v1.0/"], "port": 80}}),
+    stack_file({"restart": "on-failure", "stop_grace_period": "5m", "x-skep": DOMAIN}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`.
 
