@@ -23,6 +23,8 @@ LOGIN_UID_FILE = "/proc/self/loginuid"
 _NO_UID = 2**32 - 1
 """The login UID of a process outside a login session."""
 
+_REMOVE_LATER = '(sleep "$1"; rm -rf "$2") &'
+
 
 def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, print_only: bool, form: str) -> None:
     """Open the web page in a browser, and print its link.
@@ -167,7 +169,7 @@ def _folder_for_snaps() -> Path | None:
     if not (home / "snap").is_dir() or not os.access(home, os.W_OK):
         return None
     folder = tempfile.mkdtemp(prefix="skep-open-", dir=home)
-    removal = ["sh", "-c", '(sleep "$1"; rm -rf "$2") &', "skep-open", str(REDIRECT_KEPT_S), folder]
+    removal = ["sh", "-c", _REMOVE_LATER, "skep-open", str(REDIRECT_KEPT_S), folder]
     quiet = subprocess.DEVNULL
     subprocess.run(removal, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True, check=False)
     return Path(folder)

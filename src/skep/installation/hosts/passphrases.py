@@ -15,6 +15,9 @@ LIFETIME = "2h"
 _NO_AGENT = 2
 """The exit code of `ssh-add` when it cannot reach an agent."""
 
+_KEEPER = 'echo "$SSH_AUTH_SOCK"; read -r _; kill "$SSH_AGENT_PID"'
+"""Keeps a private agent. `read` returns once this process has closed the pipe, by whatever way it ends."""
+
 T = TypeVar("T")
 
 
@@ -68,10 +71,8 @@ def _start_agent() -> None:
 
     The agent serves all later logins of this process, and ends with it, also after a kill.
     """
-    # `read` returns once this process has closed the pipe, by whatever way it ends.
-    keeper = 'echo "$SSH_AUTH_SOCK"; read -r _; kill "$SSH_AGENT_PID"'
     agent = subprocess.Popen(
-        ["ssh-agent", "sh", "-c", keeper], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+        ["ssh-agent", "sh", "-c", _KEEPER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
     )
     atexit.register(agent.communicate)
     assert agent.stdout is not None

@@ -334,6 +334,8 @@ if is_running || has_other_unit; then tell process property MainPID; tell view v
 
 LOG = "journalctl --quiet --no-pager --output cat --lines 8 _SYSTEMD_UNIT=skep.service"
 
+CHECKSUM = 'sha256sum <"$file"'
+
 # --- Keys
 
 WRITE_FILES = "install -d -m 755 $top; write_files $top"

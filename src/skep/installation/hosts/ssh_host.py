@@ -239,7 +239,7 @@ class SshHost:
         foreign = state.foreign
         if foreign and foreign.store is StoreKind.SWARM and not foreign.obstacle:
             key_file = facts.unit_settings(root_facts)["store_key"][0]
-            checksum = await self._run("read the store's key", 'sha256sum <"$file"', file=key_file)
+            checksum = await self._run("read the store's key", scripts.CHECKSUM, file=key_file)
             return replace(state, foreign=replace(foreign, store_key_sha256=checksum.split()[0]))
         return state
 

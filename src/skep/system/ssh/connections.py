@@ -116,6 +116,15 @@ def as_root(target: SshTarget, command: str) -> str:
     return f"""sh -c '[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; exec "$@"' sh {command}"""
 
 
+def _framed(script: str) -> str:
+    """The input with which `sh` runs a script, and marks the start of its output and an exit code like ssh's own."""
+    # sh reads the whole quoted text before it runs any of it, so a broken connection runs no half script.
+    return (
+        f"echo {_BEGIN}; echo {_BEGIN} >&2; (eval {shlex.quote(script)}) </dev/null; "
+        f"code=$?; [ $code != {SSH_FAILED} ] || printf {_OWN_255} >&2; exit $code\n"
+    )
+
+
 def _options(**options: object) -> list[str]:
     return [part for name, value in options.items() for part in ("-o", f"{name}={value}")]
 
@@ -415,11 +424,7 @@ class Ssh:
         `timeout_s` counts from the end of the login. Raises SshError; the script may then still be running.
         `retry_wait_s` is as for `open`.
         """
-        # sh reads the whole quoted text before it runs any of it, so a broken connection runs no half script.
-        text = (
-            f"echo {_BEGIN}; echo {_BEGIN} >&2; (eval {shlex.quote(script)}) </dev/null; "
-            f"code=$?; [ $code != {SSH_FAILED} ] || printf {_OWN_255} >&2; exit $code\n"
-        )
+        text = _framed(script)
 
         async def converse(ours: socket.socket, session: Session) -> Completed:
             with ours:
