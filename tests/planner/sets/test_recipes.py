@@ -8,12 +8,14 @@ import pytest
 
 from skep.model.app_jobs import AppOrder, AppRole
 from skep.model.databases import RECIPES, Contents, Database, contents_text, port_of
+from skep.model.downloads import Download
 from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.runs import RunState, Verdict
 from skep.model.sets import StackPartView, StackTransfer, StackTransferKind, StoredStackTransfer
 from skep.model.stack import ServiceOptions
 from skep.planner.sets.app_outcomes import failure
+from skep.planner.sets.downloads import with_load
 from skep.planner.sets.plans import dump_bytes
 from skep.planner.sets.recipes import BY_HAND, command_of, read_report
 
@@ -86,3 +88,18 @@ def test_only_a_failed_load_names_the_way_by_hand(recipe: str) -> None:
 
     assert f"`{BY_HAND[recipe]}`" in message(AppRole.LOAD)
     assert "by hand" not in message(AppRole.DUMP)
+
+
+def test_a_download_loads_as_a_superuser_with_a_space(tmp_path: Path) -> None:
+    programs = {
+        "docker": 'shift 3; POSTGRES_USER="shop owner" exec "$@"',
+        "pg_isready": "true",
+        "psql": 'printf "%s\\n" "$@"',
+    }
+    for name, text in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    _, load = with_load(Download("", "", 0), RECIPES["postgres"], "postgres:17", "copy", None).load
+    command = ["sh", "-c", load.replace("cd /tmp", f"cd {tmp_path}")]
+    printed = subprocess.check_output(command, input="", env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
+    assert printed.splitlines()[:3] == ["-U", "shop owner", "-d"]

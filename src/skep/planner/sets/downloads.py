@@ -188,7 +188,7 @@ def with_load(download: Download, recipe: str, image: str, container: str, spec:
     options = [word for variable in variables for word in ("-e", variable)]
     start = shlex.join(["docker", "run", "-d", "--name", container, "--network", "none", *options, image])
     script = f"cd /tmp && cat >DUMP && until {is_ready} >/dev/null 2>&1; do sleep 1; done && {load}"
-    quoted = script.replace("$", r"\$")  # double quotes keep its single ones readable
+    quoted = script.replace("$", r"\$").replace('"', r"\"")  # double quotes keep its single ones readable
     commands = (start, f'docker exec -i {container} sh -c "{quoted}"')
     shell = shlex.join(["docker", "exec", "-it", container, *client])
     return replace(download, load=commands, shell=shell, notes=tuple(notes))

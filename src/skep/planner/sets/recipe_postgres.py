@@ -160,4 +160,4 @@ finish_load
 """
 """An archive has one database and no roles, so the copy keeps what its init scripts have made."""
 
-BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U ${POSTGRES_USER:-postgres} -d postgres -f DUMP"
+BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U \"${POSTGRES_USER:-postgres}\" -d postgres -f DUMP"
