@@ -469,7 +469,7 @@ put "$folder/complete" 644 </dev/null
 
 # --- The server
 
-_SETUPS = r"""
+_FIND_SETUP = r"""
 find_setup() {
     for found in "$(readlink $top/current)" "$(readlink $top/last-up)" $top/setups/*; do
         [ "$(cat "$found/build" "$found/digest" "$found/store" 2>/dev/null | xargs)" = "$build $digest $store" ] &&
@@ -477,6 +477,10 @@ find_setup() {
     done
     return 1
 }
+"""
+"""Defines `find_setup`, which prints the setup with `$build`, `$digest` and `$store`."""
+
+_SETUPS = r"""
 restart() {
     systemctl daemon-reload
     systemctl --quiet enable skep.service
@@ -502,7 +506,7 @@ restore_unit() {
 """
 
 PREPARE = (
-    _SETUPS
+    _FIND_SETUP
     + r"""
 if ! setup=$(find_setup); then
     program=$(build_folder "$build")
@@ -533,7 +537,8 @@ link "$setup" $top/prepared
 """Writes a setup unless an equal one exists. It counts once `config check` has passed and it has `sums`."""
 
 SWITCH = (
-    _SETUPS
+    _FIND_SETUP
+    + _SETUPS
     + r"""
 setup=$(find_setup) || fail "the settings are not prepared"
 if has_other_unit; then
@@ -611,7 +616,8 @@ echo "$(stat -c %s "$file") $(sha256sum "$file")"
 """Backs up the store, removes the oldest backups, and prints the new file's size, SHA-256 and path."""
 
 MOVE_STORE = (
-    _SETUPS
+    _FIND_SETUP
+    + _SETUPS
     + r"""
 setup=$(find_setup) || fail "the settings are not prepared"
 [ -e $top/current ] && ! has_other_unit || fail "it has no server"
