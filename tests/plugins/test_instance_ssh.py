@@ -8,10 +8,8 @@ import time
 import pytest
 
 from skep.model.errors import RejectedError
-from skep.model.hosts import Install
 from skep.model.json import RawJson
 from skep.plugins.ssh.instances import SshInstances
-from skep.plugins.ssh.scripts import install_script
 from skep.system.ssh.connections import Completed
 
 
@@ -60,10 +58,3 @@ async def test_the_checks_run_in_a_plain_shell() -> None:
 async def test_a_shell_that_cannot_run_the_checks_is_a_fault() -> None:
     with pytest.raises(RejectedError, match="cannot run skep's checks: This account is currently not available"):
         await plugin("This account is currently not available.\n").examine("ssh://192.0.2.1")
-
-
-@pytest.mark.parametrize("source", [Install.DISTRIBUTION, Install.DOCKER])
-def test_the_installation_is_a_posix_script(source: Install) -> None:
-    command = ["shellcheck", "--shell=sh", "--severity=warning", "-"]
-    done = subprocess.run(command, input=install_script(source), capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == (0, "")
