@@ -47,8 +47,8 @@ class Team:
         self.site.stack = (path / "stack").read_text()
         return self.site
 
-    def deploy(self, path: Path) -> None:
-        deploy(self.open(path), self.site.stack)
+    def deploy(self, path: Path, *, on_servers: bool = False) -> None:
+        deploy(self.open(path), self.site.stack, on_servers=on_servers)
 
     def refusal(self, path: Path) -> str:
         deployed = self.site.deployed
@@ -81,6 +81,31 @@ def test_a_job_that_pushes_nothing_blocks_nobody(team: Team) -> None:
     head = team.change("shop:3")
     assert team.open(team.ann).install()
     assert (team.site.deployed, team.stamp.serial, team.stamp.commit) == ("shop:3", 3, head)
+
+
+def test_a_published_commit_needs_no_change_of_the_marker(team: Team) -> None:
+    stale = team.clone("stale")
+    head = team.change("shop:2")
+    bob = team.clone("Bob")
+    team.deploy(bob, on_servers=True)
+    assert not git(bob, "status", "--porcelain")
+    assert (team.stamp.serial, team.stamp.commit) == (2, head)
+    assert not team.open(bob).install()
+    team.refusal(stale)
+    git(bob, "reset", "--hard", "HEAD~")
+    team.refusal(bob)
+
+
+def test_a_change_outside_the_main_branch_is_recorded_in_the_marker(team: Team) -> None:
+    bob = team.clone("Bob")
+    (bob / "stack").write_text("shop:2")
+    team.deploy(bob, on_servers=True)
+    assert Folder.at(bob).marker.serial == team.stamp.serial == 2
+    (bob / "stack").write_text("shop:3")
+    commit(bob)
+    git(bob, "push", "origin", "HEAD:feature")
+    team.deploy(bob, on_servers=True)
+    assert Folder.at(bob).marker.serial == team.stamp.serial == 3
 
 
 def test_a_job_that_dies_between_two_stamps_blocks_nobody(team: Team) -> None:

@@ -39,3 +39,12 @@ def test_a_first_plan_warns_of_an_even_number_of_managers() -> None:
     machines = Machines("prod", SourceFile("machines.yaml", TWO_MANAGERS), Terminal(is_confirmed=True), adopt=False)
     [line] = machines.plan_new_swarm()
     assert line.startswith("Warning: use an odd number of managers")
+
+
+def test_a_stamp_that_left_the_marker_alone_asks_for_nothing(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder = make_folder(tmp_path).folder
+    with asking_to_commit(folder, FolderRecords(folder), "deploy"):
+        folder.stamped_commit = "1cdc30f"
+    assert not capsys.readouterr().out

@@ -6,7 +6,7 @@ from typing import Protocol
 
 from skep.installation.folder import Folder
 from skep.installation.lock_wait import visit_in_turn
-from skep.installation.serial import record_change, require_lock, stamp_hosts
+from skep.installation.serial import record_change, record_unless_published, require_lock, stamp_hosts
 from skep.installation.surroundings import Builder, Connect, Console, Preview
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError
@@ -86,7 +86,11 @@ class Deployer:
 
     async def _stamp(self, visit: HostVisit, preview: Preview) -> None:
         """Raise the serial. A host that no install has set up stays untouched."""
-        stamp = record_change(self.folder, self.folder.marker, visit.own, self.wanted.stamp.version, preview)
+        version = self.wanted.stamp.version
+        if self.records_on_servers:
+            stamp = record_unless_published(self.folder, visit.own, version, preview)
+        else:
+            stamp = record_change(self.folder, self.folder.marker, visit.own, version, preview)
         await stamp_hosts(self.folder, (visit.hosts[host.address] for host in visit.own), stamp)
 
 

@@ -16,6 +16,9 @@ _SERIAL_FIELDS = frozenset({"serial", "change"})
 _OWN_FILES = (MACHINES_FILE, CONFIG_NAME, BUILDS_FILE, f"{SECRETS}/*{SUFFIX}")
 """The patterns of the files that count, whichever files the stacks name."""
 
+_MAIN_BRANCHES = ("refs/remotes/*/HEAD", "refs/remotes/*/main", "refs/remotes/*/master")
+"""The patterns of the remotes' main branches. Only a clone is sure to know its remote's HEAD."""
+
 
 @dataclass(frozen=True, slots=True)
 class FolderCommit:
@@ -45,6 +48,10 @@ class FolderCommit:
     def has_moved(self) -> bool:
         """Whether another commit is checked out by now."""
         return bool(self.head) and _head(self.path) != self.head
+
+    def is_published(self) -> bool:
+        """Whether a remote's main branch has `head`. Any other commit may yet be amended, rebased or squashed."""
+        return bool(self.head and git_output(self.path, "for-each-ref", f"--contains={self.head}", *_MAIN_BRANCHES))
 
     def ancestry_of(self, commits: frozenset[str]) -> Ancestry:
         """Relate these commits to `head`."""

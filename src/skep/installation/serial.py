@@ -19,14 +19,34 @@ def record_change(folder: Folder, marker: Marker, hosts: Iterable[HostState], ve
 
     The folder comes first, so that a kill leaves it ahead of the hosts.
     """
+    marker = _raised(marker, hosts)
+    folder.save_marker(marker)
+    return _stamp_of(folder, marker, version, preview)
+
+
+def record_unless_published(folder: Folder, hosts: Iterable[HostState], version: str, preview: Preview) -> Stamp:
+    """Like `record_change`, but leave the marker alone if a published commit has all of the folder.
+
+    That commit makes this clone current, like any other. A commit that is rewritten later cannot do that.
+    """
+    marker = _raised(folder.marker, hosts)
+    stamp = _stamp_of(folder, marker, version, preview)
+    if not (stamp.commit and folder.commit.is_published()):
+        folder.save_marker(marker)
+    return stamp
+
+
+def _raised(marker: Marker, hosts: Iterable[HostState]) -> Marker:
     serial = max([marker.serial, *(host.stamp.serial for host in hosts if host.stamp)]) + 1
-    change = secrets.token_hex(4)
-    folder.save_marker(replace(marker, serial=serial, change=change))
+    return replace(marker, serial=serial, change=secrets.token_hex(4))
+
+
+def _stamp_of(folder: Folder, marker: Marker, version: str, preview: Preview) -> Stamp:
     return Stamp(
         marker.id,
-        serial,
+        marker.serial,
         version,
-        change,
+        marker.change,
         person=person_at(folder.path) or account_name(),
         wall_s=time.time(),
         stacks=tuple(sorted(preview.stacks.union(preview.recorded_stacks()))),

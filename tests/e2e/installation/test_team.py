@@ -171,7 +171,7 @@ def refuse_a_stale_clone(team: Team) -> None:
 
 
 def kill_a_job(team: Team) -> None:
-    """The job dies during its rollout, with the only folder that has the hosts' serial."""
+    """The job dies during its rollout, and no folder has the hosts' serial."""
     team.push_code("Ann", "v4")
     team.push_variable("Ann", "ANN=1")
     team.pull("Bob")
@@ -207,10 +207,9 @@ def share_one_folder(team: Team) -> None:
         assert "Starting again" in first.result() + second.result()
     refusal = team.run("Bob", DEPLOY, exits=1)
     assert "with uncommitted files" in refusal
-    assert "`git restore installation.json`" in refusal
+    assert not team.has_written("Bob")
     commit(team.home / "Ann/prod")
     git(team.home / "Ann/prod", "push")
-    git(team.home / "Bob/prod", "restore", "installation.json")
     team.pull("Bob")
     assert "No changes" in team.run("Bob", "skep install --yes")
     assert team.running() == "v5 2 3"
