@@ -240,6 +240,7 @@ def test_a_node_cannot_change_its_address() -> None:
     told = refusal(site, **ALL_FLAGS)
     assert f"{B}: the Swarm knows it as {D}" in told
     assert ("remove the host" in told, "swarm leave" in told) == (True, False)
+    assert "first run `skep volume move VOLUME NODE`" in told
 
 
 @pytest.mark.parametrize(
@@ -254,6 +255,7 @@ def test_a_new_swarm_is_advised_only_if_all_managers_have_moved(
         site.hosts[address].change(swarm=replace(swarm, address=D) if address == A else swarm)
     told = refusal(site)
     assert ("swarm leave" in told, "remove the host" in told) == (bool(leaving), not leaving)
+    assert ("volume move" in told) == (not leaving)
     if leaving:
         assert f"`sudo docker swarm leave --force` on {leaving}." in told
         without_swarm(site).install(new_swarm=True)

@@ -77,6 +77,12 @@ def _changed_addresses(survey: InstallationSurvey) -> Iterator[str]:
             f"{host.address}: the Swarm knows it as {host.swarm.address}, and a node cannot change its address. "
             f"{way_back}{other_way}"
         )
+    if moved and not needs_new_swarm:
+        yield (
+            "A host with a pinned volume cannot be removed, so first run `skep volume move VOLUME NODE`. If its node "
+            "is down, that needs the old address. Otherwise use the restore that `skep status` names, which loses "
+            "the writes since its backup."
+        )
     if needs_new_swarm:
         outside = addresses(host for host in survey.listed if not host.swarm.id)
         members = ", ".join(address for address in survey.wanted.listed if address not in outside)
