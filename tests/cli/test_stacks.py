@@ -455,7 +455,7 @@ def test_a_failed_deploy_shows_the_reason_and_last_output(
     result = shell.skep(*DEPLOY, "--wait", "-q")
     assert (result.code, front.polls) == (1, len(states))
     assert error in result.err
-    assert "\n  no such table\n" in result.err
+    assert "\n  no such table\nTo see all of it, run `skep logs shop web`." in result.err
 
 
 def test_a_wait_that_starts_during_or_after_a_rollback_fails(shell: Shell, front: StackFront) -> None:

@@ -262,7 +262,7 @@ def test_a_saved_copy_opens_in_a_stack_that_shares_nothing(shell: Shell, front: 
     assert "internal: true" in text
     with patch.object(FOLDER_FLAG, "path", "prod"):
         assert set(re.findall(r"skep (\S+)", with_site_commands(printed))) == {"-C"}
-    assert "skep volume restore shop_data --at 4bba301e --from offsite --as copy-4bba301e" in printed
+    assert "skep volume restore shop_data --as copy-4bba301e --from offsite --at 4bba301e" in printed
 
 
 def test_rm_deletes_an_old_copy_after_a_confirmation(shell: Shell, front: FrontDouble) -> None:

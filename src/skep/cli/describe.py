@@ -18,7 +18,7 @@ def failure_output(client: Client, view: View) -> list[str]:
     has_errors = is_rolled_back or any(member["lastError"] for member in view["members"])
     if view["kind"] != "workload" or (view["converged"] and not has_errors):
         return []
-    return last_output(client, view["name"])
+    return last_output(client, view["name"], view["stack"])
 
 
 def description(view: View, whole: Callable[[Table], list[str]], advice: str = "") -> list[str]:

@@ -1,7 +1,7 @@
 """The last output of a failed container, for `describe` and `--wait`."""
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from http import HTTPStatus
 
 from skep.cli.api_requests import path_of
@@ -10,6 +10,7 @@ from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, cut, moment, plain, without_controls
 from skep.cli.values import parse_time_ns
+from skep.model import suggest
 
 LAST_LINES = 10
 LAST_LINE_WIDTH = 500
@@ -17,11 +18,11 @@ LAST_LINES_TIMEOUT_S = 3.0
 """The time for reading the output. It only adds to a report, so an unreachable node must not hold that up."""
 
 
-def last_output(client: Client, workload: str, since_s: float = 0.0, *, advises: bool = True) -> list[str]:
+def last_output(client: Client, workload: str, stack: str, since_s: float = 0.0, *, advises: bool = True) -> list[str]:
     """A paragraph with the last lines of the container that failed last.
 
     Empty if it has written none since the Unix time `since_s`, or if the workload is gone.
-    If it `advises`, it ends with the command for all of the output.
+    If it `advises`, it ends with the command for all of the output. `stack` is empty if the workload has none.
     """
     path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
     try:
@@ -34,21 +35,29 @@ def last_output(client: Client, workload: str, since_s: float = 0.0, *, advises:
         return []
     replica, node, id = (plain(lines[-1][field]) for field in ("replica", "node", "id"))
     written = moment(parse_time_ns(lines[-1]["time"]) // 10**9)
+    command = suggest.logs(workload, stack) if stack else suggest.logs(f"{workload}.{id}")
     return [
         "",
         f"Last output of the failed container of {replica} on {node} ({written}):",
         *(INDENT + cut(without_controls(line["text"]).expandtabs(), LAST_LINE_WIDTH) for line in lines),
-        *([f"To see all of it, run `skep workload logs {workload}.{id}`."] if id and advises else []),
+        *([f"To see all of it, run `{command}`."] if id and advises else []),
     ]
 
 
 def last_outputs(
-    client: Client, workloads: Sequence[str], since_s: Callable[[str], float] = lambda _: 0.0, *, advises: bool = True
+    client: Client,
+    workloads: Mapping[str, str],
+    since_s: Callable[[str], float] = lambda _: 0.0,
+    *,
+    advises: bool = True,
 ) -> Iterator[str]:
-    """The `last_output` of each workload. When the time is up, names the command for the remaining ones."""
+    """The `last_output` of each workload. When the time is up, names the command for the remaining ones.
+
+    `workloads` has the stack of each, by its name.
+    """
     deadline_s = time.monotonic() + LAST_LINES_TIMEOUT_S
-    for workload in workloads:
+    for workload, stack in workloads.items():
         if time.monotonic() < deadline_s:
-            yield from last_output(client, workload, since_s(workload), advises=advises)
+            yield from last_output(client, workload, stack, since_s(workload), advises=advises)
         else:
-            yield f"For the output of {workload}, run `skep workload logs {workload}`."
+            yield f"For the output of {workload}, run `{suggest.logs(workload, stack)}`."

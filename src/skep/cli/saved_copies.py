@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 
 from skep.cli.volume_tables import View, removal_command, short_id
+from skep.model import suggest
 
 
 def opening_lines(ended: View, cluster: str) -> Iterator[str]:
@@ -14,16 +15,19 @@ def opening_lines(ended: View, cluster: str) -> Iterator[str]:
     snapshot = short_id(ended["snapshot"])
     name = f"copy-{snapshot}"
     option = f" --cluster {cluster}" if cluster else ""
-    source = f"--at {snapshot} --from {ended['repository']}"
+    restore = suggest.restore_volume(
+        volume, as_name=name, repository=ended["repository"], at=snapshot, node=node, cluster=cluster, wait=True
+    )
+    removal = suggest.chain(f"skep stack rm {name} --wait", f"skep volume rm {name}{option} --yes")
     yield f"To open it beside the live volume, write this into {name}.yaml:"
     yield from (f"  {line}" for line in _stack_lines(reader, name))
     if database := reader["database"]:
         yield f"If {database} needs options or variables to start, add them, but none of its volumes or networks."
     place = "beside the database" if database else f"with the files in {reader['target']}"
-    yield f"To fill its volume, run: skep volume restore {volume} {source} --as {name} --node {node}{option} --wait"
+    yield f"To fill its volume, run: {restore}"
     yield f"To start it, run: skep stack deploy -c {name}.yaml {name} --resolve-image never{option} --wait"
     yield f"For a shell {place}, run: skep exec {name} reader -- sh"
-    yield f"To remove it afterwards, run: skep stack rm {name} --wait && skep volume rm {name}{option} --yes"
+    yield f"To remove it afterwards, run: {removal}"
     yield f"The snapshot stays. To delete the old copy, run: {removal_command(volume, node, cluster)}"
 
 

@@ -448,7 +448,12 @@ def _failed_output(
         times = (released_s(client, goal.key, goal.generation), released_s(client, f"workload/{workload}", math.inf))
         return min((time_s for time_s in times if time_s is not None), default=0.0)
 
-    return [*last_outputs(client, list(goals_of), since_s, advises=advises)]
+    stacks = {name: _stack_of(views[goal.key]) for name, goal in goals_of.items()}
+    return [*last_outputs(client, stacks, since_s, advises=advises)]
+
+
+def _stack_of(view: View) -> str:
+    return str(view["name"] if view["kind"] == "stack" else view["stack"])
 
 
 def _troubled(view: View) -> list[str]:

@@ -70,6 +70,7 @@ def deploy_by_hand(
     site: SiteKind,
     stack: str,
     *,
+    file: str = "",
     pull: bool = False,
     wait: bool = False,
     prune: bool = False,
@@ -77,10 +78,10 @@ def deploy_by_hand(
     no_backup: bool = False,
 ) -> str:
     """Deploy a stack even if it is unchanged or has risks. In an installation, only `pull` follows moved tags."""
-    file = f"{STACKS}/{stack}" if site.is_installed else "FILE"
+    usual_file = f"{STACKS}/{stack}" if site.is_installed else "FILE"
     lookups = "always" if pull else "changed"
     return _line(
-        f"skep stack deploy -c {file} {stack}",
+        f"skep stack deploy -c {file or usual_file} {stack}",
         _option("--resolve-image", lookups if site.is_installed else ""),
         _switch("--wait", wait),
         _switch("--prune", prune),
@@ -181,6 +182,7 @@ def restore_volume(
     repository: str = "",
     at: str = "",
     node: str = "",
+    cluster: str = "",
     yes: bool = False,
     wait: bool = False,
 ) -> str:
@@ -191,6 +193,7 @@ def restore_volume(
         _option("--from", repository),
         _option("--at", at),
         _option("--node", node),
+        _option("--cluster", cluster),
         _switch("--yes", yes),
         _switch("--wait", wait),
     )

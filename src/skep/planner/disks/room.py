@@ -9,6 +9,7 @@
 
 from collections.abc import Sequence
 
+from skep.model import suggest
 from skep.model.cleaning import HeldImage
 from skep.model.disks import FULL_PERCENT, DiskUse
 from skep.model.images import repository
@@ -80,5 +81,5 @@ def way_to_give_up(image: HeldImage, needed_by: str, containers: Sequence[str]) 
     commands.append(f"docker rmi {' '.join(image.tags)}")
     return (
         "skep removes the builds of earlier revisions only if their stack's `backup` has saved them. "
-        f"To give up the oldest, and with it {needed_by}, run this there: `{' && '.join(commands)}`"
+        f"To give up the oldest, and with it {needed_by}, run this there: `{suggest.chain(*commands)}`"
     )

@@ -212,7 +212,7 @@ def unsaved_note(stack: str) -> str:
     """The notice for a rollback of a release that took no set."""
     return (
         f"the data was not rolled back, and the release took no backup. To return to an earlier one, choose it in "
-        f"`skep stack backups {stack}`, and run `skep stack restore {stack} --at TIME`"
+        f"`skep stack backups {stack}`, and run `{suggest.restore_stack(stack, at='TIME')}`"
     )
 
 

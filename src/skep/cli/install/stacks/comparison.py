@@ -7,6 +7,8 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks.options import Pull
 from skep.cli.install.stacks.server import DeployedStack, StackServer, workloads_in
 from skep.cli.output import plain
+from skep.model import suggest
+from skep.model.suggest import SiteKind
 from skep.planner.stacks.delivery import Verdict, judge, needs_of
 
 _OTHER_TOOL = "deployed with another tool"
@@ -120,7 +122,7 @@ class Comparison:
         declared = {service.name for service in self._stacks[name].spec.contents.services}
         extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
         if extra:
-            advice = f"To remove them: `{self._command_by_hand(name)} --prune`"
+            advice = f"To remove them: `{self._command_by_hand(name, prune=True)}`"
             yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
 
     def abandoned(self, renewed: Collection[str] = ()) -> list[str]:
@@ -196,7 +198,9 @@ class Comparison:
 
     def _command(self, name: str) -> str:
         """The command that deploys the folder's version again."""
-        return self._command_by_hand(name) if self._needs_install else f"skep deploy {name}{self._flags}"
+        if self._needs_install:
+            return self._command_by_hand(name)
+        return suggest.deploy(SiteKind.FOLDER, name) + self._flags
 
-    def _command_by_hand(self, name: str) -> str:
-        return f"skep stack deploy -c {self._stacks[name].file} {name} --resolve-image changed"
+    def _command_by_hand(self, name: str, *, prune: bool = False) -> str:
+        return suggest.deploy_by_hand(SiteKind.FOLDER, name, file=self._stacks[name].file, prune=prune)
