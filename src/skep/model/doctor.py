@@ -112,6 +112,8 @@ class Obstacle(StrEnum):
     """It takes no jobs: it is down, drained or paused, or does not run Linux."""
     NO_IMAGE = "no-image"
     NO_SPACE = "no-space"
+    UPDATE = "update"
+    """The probe would disturb the unfinished update of a global service."""
     OTHER = "other"
 
 

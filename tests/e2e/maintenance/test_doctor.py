@@ -95,6 +95,35 @@ def network(world: World, name: str, *options: str) -> Iterator[None]:
 
 
 @pytest.mark.slow
+def test_a_checkup_does_not_hurry_the_update_of_a_global_service(own: World) -> None:
+    def service(*words: str) -> str:
+        return docker(own.manager(), "service", *words)
+
+    def create(name: str, *options: str) -> None:
+        common = ("--detach", "--no-resolve-image", "--mode=global", "--endpoint-mode=dnsrr", "--stop-grace-period=1s")
+        service("create", "--name", name, *common, *options, alias(EXAMPLE_IMAGE), "sleep", "3600")
+
+    def running() -> set[str]:
+        tasks = ask(own.manager(), "/tasks", {"service": ["proxy"], "desired-state": ["running"]})
+        return {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
+
+    create("proxy")
+    eventually(lambda: len(running()), len(own.machines()))
+    old = running()
+    service("update", "--detach", "--no-resolve-image", "--entrypoint=missing", "proxy")
+    eventually(lambda: '"paused"' in service("inspect", "proxy"), True)
+    assert {(check, result) for check, _, result in troubles(own)} == {("names", "unknown"), ("overlay", "unknown")}
+    assert len(old & running()) == len(old) - 1
+
+    # The reason: a network that reaches the nodes takes the last working replicas down.
+    with network(own, "other"):
+        create("guest", "--network=other")
+        eventually(lambda: old & running(), set())
+        service("rm", "guest", "proxy")
+        eventually(lambda: [task for task in ask(own.manager(), "/tasks") if task["Spec"].get("Networks")], [])
+
+
+@pytest.mark.slow
 def test_a_wrong_mtu_names_its_node_and_the_advice_fixes_it(own: World) -> None:
     worker = own.machines("workers")[1]
     inside(own, worker, "ip", "link", "set", "eth0", "mtu", "1400")

@@ -355,3 +355,48 @@ async def test_a_plan_warns_of_the_subnet_that_it_fills(shop):
     assert await examined(shop) == {("subnet", "", "warning")}
     shop.file["services"]["web"]["deploy"]["replicas"] = 10
     assert "too small" in (await notes())[0]
+
+
+async def start_proxies(shop: Database) -> None:
+    pace = {"Parallelism": 1, "Delay": 20 * 10**9, "Order": "start-first", "FailureAction": "pause"}
+    task = {"ContainerSpec": {"Image": "web:1"}}
+    await shop.manager.create_service(
+        {"Name": "proxy", "Mode": {"Global": {}}, "UpdateConfig": pace, "TaskTemplate": task}
+    )
+    await asyncio.sleep(10)
+
+
+async def update_proxies(shop: Database, argument: str) -> None:
+    [proxy] = (service for service in await shop.manager.services() if service.name == "proxy")
+    task = {"ContainerSpec": {"Image": "web:1", "Args": [argument]}}
+    await shop.manager.update_service(proxy.id, proxy.version, {**proxy.spec, "TaskTemplate": task})
+
+
+@with_database
+async def test_the_probes_network_neither_comes_nor_goes_during_a_global_update(shop):
+    def has_network() -> bool:
+        return any(PROBE_LABEL in network.labels for network in shop.swarm.objects.listed("network"))
+
+    await start_proxies(shop)
+    await update_proxies(shop, "second")
+    checkup = asyncio.create_task(examined(shop))
+    for _ in range(300):
+        assert not has_network()
+        await asyncio.sleep(0.1)
+    while not (has_network() or checkup.done()):  # noqa: ASYNC110 - the fake has no event for it
+        await asyncio.sleep(0.1)
+    await update_proxies(shop, "third")
+    await asyncio.sleep(30)
+    assert has_network()
+    assert await checkup == set()
+
+
+@with_database
+async def test_the_overlay_is_not_tested_beside_a_paused_global_update(shop):
+    await start_proxies(shop)
+    await update_proxies(shop, "exit 1")
+    await asyncio.sleep(30)
+    assert {(check, result) for check, _, result in await examined(shop)} == {
+        ("names", "unknown"),
+        ("overlay", "unknown"),
+    }

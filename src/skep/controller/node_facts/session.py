@@ -9,7 +9,7 @@ from skep.controller.node_facts.probes import Probes
 from skep.controller.node_facts.readings import Parser, ProbeJob
 from skep.controller.runs.jobs import Jobs
 from skep.model.doctor import Finding, NodeReport, NoReport, Obstacle
-from skep.model.engine import Node
+from skep.model.engine import Node, Service, is_global
 from skep.model.errors import RejectedError
 from skep.model.json import JsonObject
 from skep.planner.doctor import requests, subnets
@@ -19,6 +19,11 @@ from skep.planner.doctor.requests import Target
 from skep.ports import Clock
 
 T = TypeVar("T")
+
+UPDATE_WAIT_S = 120.0
+"""The longest wait for the update of a global service. Each stock proxy takes about 20 s."""
+
+UPDATE_POLL_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,15 +56,54 @@ class ProbeSession:
         return {**absences(self.nodes), **await reading.reports()}
 
     async def overlays(self, nodes: Sequence[Node], grace_s: float) -> list[Finding]:
-        """Test names and packets between these nodes, on each kind of network that is in use."""
+        """Test names and packets between these nodes, on each kind of network that is in use.
+
+        If a node gains or loses a network, Swarm at once replaces its outdated tasks of global services, whatever
+        their `update_config` says. That could stop all proxies together. So the test waits for such updates, before
+        it creates its networks and before the session removes them. Beside one that does not end, it is not made.
+        """
+        unfinished = await self._await_global_updates(nodes)
         async with self.jobs.manager(self.cluster) as manager:
             networks = await manager.cluster_objects("network")
             services = await manager.services()
+        kinds = network_kinds(subnets.live_usage(networks, services).in_use())
+        if unfinished:
+            names = ", ".join(service.name for service in unfinished)
+            why = NoReport(Obstacle.UPDATE, f"the test would force the unfinished update of {names} on all replicas")
+            missing = {node.id: why for node in nodes} | absences(nodes)
+            return [finding for kind in kinds for finding in overlay_findings(kind, nodes, missing, {})]
         free = subnets.probe_subnets(networks, len(nodes))
-        return await gather_findings(
+        findings = await gather_findings(
             self._overlay(f"overlay-{number}", nodes, kind, next(free, ""), grace_s)
-            for number, kind in enumerate(network_kinds(subnets.live_usage(networks, services).in_use()), 1)
+            for number, kind in enumerate(kinds, 1)
         )
+        await self._await_global_updates(nodes)
+        return findings
+
+    async def _await_global_updates(self, nodes: Sequence[Node]) -> list[Service]:
+        """Wait for the updates that a test of these nodes would disturb. Returns those that are paused or too slow."""
+        probed = {node.id for node in nodes if not absence(node)}
+        if len(probed) < 2:
+            return []
+        until_s = self.clock.monotonic_s() + UPDATE_WAIT_S
+        while True:
+            unfinished = await self._global_updates(probed)
+            is_paused = any(service.update_state in ("paused", "rollback_paused") for service in unfinished)
+            if not unfinished or is_paused or self.clock.monotonic_s() >= until_s:
+                return unfinished
+            await self.clock.sleep(UPDATE_POLL_S)
+
+    async def _global_updates(self, node_ids: Collection[str]) -> list[Service]:
+        """The global services whose update has yet to replace a running task on one of these nodes."""
+        found = []
+        async with self.jobs.manager(self.cluster) as manager:
+            for service in await manager.services():
+                if _may_be_rolling_globally(service):
+                    tasks = await manager.tasks({"service": [service.id]})
+                    running = (task for task in tasks if task.runs and task.node_id in node_ids)
+                    if any(task.template != service.template for task in running):
+                        found.append(service)
+        return found
 
     async def _overlay(
         self, name: str, nodes: Sequence[Node], kind: NetworkKind, subnet: str, grace_s: float
@@ -86,6 +130,12 @@ class ProbeSession:
         others = [node for node in self.nodes if node.id not in able]
         target = Target(name, self.image, self.probes.labels(name), [*able.values()], others)
         return target, ProbeJob(self.jobs, self.cluster, target, self.clock)
+
+
+def _may_be_rolling_globally(service: Service) -> bool:
+    """Whether a global service may have outdated tasks. An update that Swarm has only just accepted has no state."""
+    was_updated = bool(service.update_state or service.previous_spec)
+    return is_global(service.spec) and was_updated and service.update_state not in ("completed", "rollback_completed")
 
 
 def absences(nodes: Iterable[Node]) -> dict[str, NoReport]:

@@ -29,6 +29,7 @@ _ADVICE = {
     Obstacle.ABSENT: "",
     Obstacle.NO_IMAGE: "set backup_image to an image with busybox that each node has or can pull",
     Obstacle.NO_SPACE: "free space on the node's disk",
+    Obstacle.UPDATE: "complete that update or roll it back, and check again",
     Obstacle.OTHER: "check again. If this stays, read Docker's log on the node",
 }
 
