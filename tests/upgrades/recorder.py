@@ -103,9 +103,9 @@ def record(commit: str, target: Path) -> None:
         digests = {store: {path: digest(value) for path, value in found.items()} for store, found in documents.items()}
         _write(target / "told.json", told | {"documents": digests, "folder": laptop.facts(HOME / "laptop")})
         _write(target / "world.json", _world(user, own))
+        _write(target / "snapshots.json", _snapshots())
     (target / "specs.jsonl").write_text(golden.lines())
     _write(target / "samples.json", stored.encoded())
-    _write(target / "snapshots.json", _snapshots())
 
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:
