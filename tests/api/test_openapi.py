@@ -26,6 +26,17 @@ schema = schemathesis.openapi.from_dict(create_api(FrontDouble()).openapi())
 # Streams never end, and have tests of their own.
 finite = schema.exclude(operation_id_regex="^stream_")
 finite = finite.exclude(operation_id=["exec", "forward", "download"])  # WebSockets, which have their own tests
+# All listeners serve the same routes. They differ in how they carry a request, and in the name, the role and the stop
+# that they give its route. test_roles.py sends every route over TLS.
+SAMPLES = [
+    "GET /metrics",  # plain text
+    "GET /v1/events",  # a query, and a wait for the stop
+    "GET /v1/session",  # the name and the role
+    "POST /v1/apply",  # a body
+    "POST /v1/web/link",  # works only on the Unix socket
+    "DELETE /v1/workloads/{name}",  # a name in the path
+]
+samples = finite.include(name=SAMPLES)
 
 
 # Whether a text is a spec can't be told by a schema.
@@ -75,7 +86,7 @@ def test_answers_are_as_the_document_tells(case: schemathesis.Case, whole: Runni
     _call(case, f"http://127.0.0.1:{whole.port}")
 
 
-@finite.parametrize()
+@samples.parametrize()
 @settings(max_examples=3, suppress_health_check=list(HealthCheck))
 @pytest.mark.slow
 def test_they_are_on_the_unix_socket_too(case: schemathesis.Case, whole: Running) -> None:
@@ -84,7 +95,7 @@ def test_they_are_on_the_unix_socket_too(case: schemathesis.Case, whole: Running
         _call(case, "http://skep", session=session)
 
 
-@finite.parametrize()
+@samples.parametrize()
 @settings(max_examples=3, suppress_health_check=list(HealthCheck))
 @pytest.mark.slow
 def test_and_over_tls_for_whoever_shows_a_certificate(case: schemathesis.Case, over_tls: TlsRunning) -> None:
@@ -112,6 +123,7 @@ def test_every_route_is_in_the_document() -> None:
     of_one = {"", "/spec", "/history", "/scale", "/rollback", "/pause", "/resume", "/free", "/retry"}
     assert paths >= {f"/v1/{kind}s/{{name}}{what}" for kind in ("group", "workload") for what in of_one}
     assert paths >= OPAQUE | {"/status", "/v1/status", "/v1/clusters", "/v1/events", "/healthz", "/readyz", "/metrics"}
+    assert {operation.ok().label for operation in samples.get_all_operations()} == set(SAMPLES)
 
 
 def _shortened(wait_s: object) -> object:
