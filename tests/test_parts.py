@@ -1,6 +1,8 @@
 """Every test belongs to a part, and scripts/test runs tiers and parts as its usage says."""
 
 import os
+import pty
+import re
 import shutil
 import subprocess
 import sys
@@ -53,6 +55,8 @@ def test_it():
     exec(os.environ.get("{name}", ""))
 """
 
+TOY_ENV = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "TERM": "xterm"}
+
 TOY_MARKS = {
     "first/cheap": ["quick"],
     "first/timed": [],
@@ -74,7 +78,7 @@ class Checkout:
     def call(self, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
         """A variable with the name of a test holds code for that test."""
         (self.folder / "ran").write_text("")
-        env = {"PATH": os.environ["PATH"], "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", **variables}
+        env = TOY_ENV | variables
         command = [self.folder / "scripts" / "test", *arguments]
         return subprocess.run(command, env=env, capture_output=True, text=True, timeout=600, check=False)
 
@@ -96,6 +100,8 @@ def checkout(tmp_path: Path) -> Checkout:
         (tmp_path / "tests" / folder).mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests" / folder / f"test_{name}.py").write_text(TOY_TEST.format(name=name, marks=marks))
     (tmp_path / "tests" / "parts.py").write_text(TOY_PARTS)
+    (tmp_path / "tests" / "__init__.py").touch()
+    shutil.copy(TESTS / "stages.py", tmp_path / "tests")
     (tmp_path / "tests" / "test_nothing.py").touch()
     return Checkout(tmp_path)
 
@@ -118,7 +124,7 @@ def test_each_tier_runs_its_tests_once(checkout: Checkout, arguments: str, level
 def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
     noise = "os.write(2, b'noi' + b'se')"
     passed = checkout.call(swarm=noise)
-    assert passed.stdout.splitlines()[:-1] == [
+    assert [line for line in passed.stdout.splitlines()[:-1] if not re.match(r" +\d+ s  ", line)] == [
         "== quick, with Docker",
         "== quick, in real time",
         "in real time: 1 passed",
@@ -127,6 +133,31 @@ def test_only_a_failure_shows_the_output_of_tests(checkout: Checkout) -> None:
     assert (passed.returncode, passed.stderr) == (0, "")
     failed = checkout.call(swarm=f"{noise}; 1/0")
     assert (failed.returncode, "noise" in failed.stdout, "ZeroDivisionError" in failed.stdout) == (1, True, True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_terminal", [False, True], ids=["log", "terminal"])
+def test_progress_and_failures_show_while_a_test_runs(checkout: Checkout, is_terminal: bool) -> None:
+    wanted = " s  0 of 1, at test_swarm.py; in virtual time: 2 of 2, 1 failed"
+    held = "while not os.path.exists('seen'): time.sleep(0.1)"
+    env = TOY_ENV | {"swarm": held, "seed": "1/0", "SKEP_TEST_LIMIT_S": "600"}
+    reader, writer = pty.openpty() if is_terminal else os.pipe()
+    command = [checkout.folder / "scripts" / "test", "first"]
+    with os.fdopen(reader) as output, subprocess.Popen(command, env=env, stdout=writer) as process:
+        os.close(writer)
+        line = next(line for line in output if wanted in line)
+        (checkout.folder / "seen").touch()
+        assert any("== first failed" in later for later in output)
+    assert (process.returncode, "\x1b" in line) == (1, is_terminal)
+
+
+@pytest.mark.slow
+def test_a_file_with_tests_of_all_stages_runs_each_once(checkout: Checkout) -> None:
+    cases = "[0, pytest.param(1, marks=mark.docker), pytest.param(2, marks=[mark.docker, mark.alone])]"
+    text = f"import pytest\nfrom pytest import mark\n@mark.parametrize('n', {cases})\ndef test_it(n): pass\n"
+    (checkout.folder / "tests" / "second" / "test_real.py").write_text(text)
+    counts = checkout.call("second").stdout.splitlines()[-4:-1]
+    assert counts == ["alone: 1 passed", "in real time: 1 passed", "with Docker: 1 passed"]
 
 
 @pytest.mark.slow
