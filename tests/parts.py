@@ -68,13 +68,15 @@ PARTS = (
 QUICK = Part(
     "quick",
     "scripts/test",
-    "model planner specs controller settings upgrades installation docker api/routes cli/test_commands.py "
-    "sim/core sim/stacks sim/data "
+    "model planner controller settings cli/test_commands.py upgrades/test_released_formats.py "
+    "specs/compose specs/test_parse.py specs/test_faults.py "
+    "sim/core/test_controller.py sim/stacks/test_stack_deploys.py sim/data/test_data_holds.py "
     "e2e/machines/test_smoke.py e2e/containers/test_state_manager_document.py e2e/infrakit/test_flavor_walk.py",
 )
 """A newcomer's first command must not depend on winning races, so list only tests whose results ignore timing.
 
-scripts/test runs the unmarked tests of these paths, and those on Docker that are marked `quick`.
+scripts/test runs the unmarked tests of these paths, and those on Docker that are marked `quick`. All must fit
+into two minutes on two cores. .ci/run runs the unmarked tests of all other paths.
 """
 
 

@@ -11,6 +11,8 @@ from skep.model.logs import LogLine
 from skep.planner.sets.app_outcomes import measurement
 from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT, CUT_CODE, EMPTY_CODE, LINK_CODE, NO_ROOM_CODE
 
+pytestmark = pytest.mark.ci  # the scripts have background jobs, which run in real time
+
 Run = Callable[..., tuple[int, str]]
 
 
