@@ -1,9 +1,10 @@
 """The parts of the suite, for scripts/test. `python -m tests.parts [PART]` prints all parts, or the paths of one.
 
 A part has the folders of its name in tests/sim and tests/e2e, and the paths that are listed here. `QUICK` has the paths
-of scripts/test itself.
+of scripts/test itself. `--json` prints the names of the parts, for the matrix of the weekly workflow.
 """
 
+import json
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -83,6 +84,8 @@ into two minutes on two cores. .ci/run runs the unmarked tests of all other path
 def main(names: list[str]) -> None:
     if not names:
         print(*(f"{part.name} {part.subject}" for part in PARTS), sep="\n")
+    if names == ["--json"]:
+        print(json.dumps([part.name for part in PARTS]))
     for part in (*PARTS, QUICK):
         if part.name in names:
             print(*(path.relative_to(TESTS.parent) for path in part.paths()), sep="\n")

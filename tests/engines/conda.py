@@ -12,6 +12,7 @@ from tests.engines.host import EngineMissingError
 from tests.engines.newer import BUILD_WITHIN_S
 
 VERSIONS = {
+    "actionlint": "1.7.12",
     "docker-buildx": "0.34.1",
     "docker-compose": "5.5.1",
     "gitea": "1.25.5",
