@@ -21,6 +21,7 @@ from tests.api.tls_certificates import Subject
 from tests.api.tls_running import TlsRunning, tls_running
 from tests.api.unix_adapter import UnixAdapter
 from tests.api.whole import LateFront, WholeFront
+from tests.e2e.waiting import WITHIN_S
 
 schema = schemathesis.openapi.from_dict(create_api(FrontDouble()).openapi())
 # Streams never end, and have tests of their own.
@@ -114,7 +115,7 @@ def _call(case: schemathesis.Case, url: str, **how: Any) -> None:
     # Nor can a schema tell that two parameters exclude each other.
     is_opaque = case.operation.path in OPAQUE or {"cascade", "orphan"} <= set(case.query)
     excluded = [OPAQUE_CHECK] if is_opaque else []
-    case.call_and_validate(base_url=url, excluded_checks=excluded, **how)
+    case.call_and_validate(base_url=url, excluded_checks=excluded, timeout=WITHIN_S, **how)
 
 
 def test_every_route_is_in_the_document() -> None:
@@ -187,4 +188,4 @@ def test_whatever_a_file_holds_the_answer_is_as_documented(with_objects: Running
     """Real parsers, a real core: what they refuse they refuse in words."""
     body = text.encode() if path == "/submit" else {"files": [{"name": "fuzz", "text": text}]}
     case = schema[path]["POST"].Case(body=body, media_type="application/json")
-    case.call_and_validate(base_url=f"http://127.0.0.1:{with_objects.port}", checks=ANSWER_CHECKS)
+    case.call_and_validate(base_url=f"http://127.0.0.1:{with_objects.port}", checks=ANSWER_CHECKS, timeout=WITHIN_S)
