@@ -124,7 +124,7 @@ def _description(client: Client, view: View) -> list[str]:
             lines += ["", *show_whole(table)]
     lines += volumes_of(view, show_whole)
     if troubled := tables.troubled_services(view):
-        lines += last_outputs(client, dict.fromkeys(troubled, view["name"]))
+        lines += last_outputs(client, dict.fromkeys(troubled, str(view["name"])))
     return lines
 
 
