@@ -8,7 +8,6 @@ With a directory, it also saves every screen there: light and dark, at desktop a
 import json
 import os
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product
@@ -28,7 +27,7 @@ IMAGES = Path(__file__).parents[1] / "docs" / "images"
 SCREENS = ("overview", "service/shop_db", "stack/shop", "data", "source")
 OTHER_DOMAIN = "www.example.test"
 SETTLE_MS = 3000
-CHARTED_S = 300
+CHARTED_MS = 300_000
 """Long enough for the charts to get another sample."""
 LIMITS = {"web": {"cpus": "1", "memory": "256M"}, "uploads": {"memory": "128M"}, "db": {"cpus": "2", "memory": "512M"}}
 
@@ -119,16 +118,15 @@ def take_top(admin: Laptop) -> None:
 
 
 def main() -> None:
-    """Deploy, back up and drill the shop. For `skep top`, push a release before its image is built."""
+    """Back up and drill the shop while it has visitors. For `skep top`, push a release before its image is built."""
     os.environ["FONTCONFIG_FILE"] = str(Path(__file__).absolute().with_name("fonts.conf"))
     with host_engine() as engine, laptop(engine) as admin, installed_site(admin) as site, gitea(engine) as server:
         deploy_from_git(site, server)
-        with visiting(site) as customers:
+        with visiting(site) as customers, opened_page(admin) as page:
             customers.await_served("2")
-        admin.skep("stack", "backup", "shop", "--wait")
-        admin.skep("stack", "drill", "shop", "--wait")
-        time.sleep(CHARTED_S)
-        with opened_page(admin) as page:
+            admin.skep("stack", "backup", "shop", "--wait")
+            admin.skep("stack", "drill", "shop", "--wait")
+            page.wait_for_timeout(CHARTED_MS)
             take_all(page)
             write_shop(site, 3)
             server.push(admin.folder, "Add gift cards")
