@@ -5,7 +5,6 @@ steps at the end of this file.
 """
 
 import json
-import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,27 +12,32 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ruamel.yaml import YAML
 
 from skep import __version__
+from skep.installation.proxy_stack import PROXY_FILE
+from skep.model.backup_policy import EVERY_MIN_S
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
-from tests.e2e.laptop import Laptop
+from skep.planner.backups.restic_tags import RELEASE_TAG, SEAL_TAG
+from tests.e2e.laptop import NAME, Laptop
 from tests.e2e.site.customers import Customers, Route, upload, visiting
 from tests.e2e.site.installation import DOMAIN, Site, installed_site
 from tests.e2e.site.test_saved_builds import saved_builds
-from tests.e2e.upgrades.release import ROOT, install_release
-from tests.e2e.waiting import eventually, phase
-from tests.engines.git import commit
+from tests.e2e.upgrades.release import install_release
+from tests.e2e.waiting import WITHIN_S, eventually, phase
+from tests.engines import restic
+from tests.engines.git import commit, git
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
-RELEASE = "0.5.0"
-FILES = Path(__file__).with_name("files") / RELEASE
+RELEASE = "0.6.0"
+FILES = Path(__file__).with_name("files")
 DOCKERFILE = """\
 FROM example/shop:1
 HEALTHCHECK --interval=5s --retries=15 CMD wget -q -O /dev/null http://127.0.0.1:8080/
 """
 ROUTES = {"uploads": Route(DOMAIN, {}, names_release=False), "orders": Route(DOMAIN, {})}
-NEW_PROXY = "skep init --https YOUR_EMAIL >new.yaml && mv new.yaml stacks/proxy/compose.yaml"
+TOKEN = "two words, $5"
 LATE_ID = 1_000_000
 """Of an order and an upload that no set of the release has."""
 
@@ -71,44 +75,58 @@ def test_an_installation_upgrades_and_restores_its_old_sets(site: Site, released
             with phase("upgrade: the release backs up"):
                 old_set = back_up(site, customers, released)
             customers.await_served("1")
-            older_plan = site.laptop.install("--new-defaults", "--dry-run")
+            started = containers(site)
+            assert {*services_of(started)} == {"proxy_traefik", "shop_db", "shop_migrate", "shop_web", "wiki_web"}
             with phase("upgrade: skep install"), customers.expecting(down=set()):
                 upgrade(site)
-            with phase("upgrade: the firewall"), customers.expecting(down=set()):
-                add_firewall(site)
-        with phase("upgrade: the new defaults"):
-            switch_defaults(site, older_plan)
+            assert containers(site) == started
+        for step in (hand_over_builds, add_frequent_backups):
+            with phase(f"upgrade: {step.__name__}"):
+                step(site)
+            assert containers(site) == started
         assert customers.acknowledged() <= customers.stored()
-        with phase("upgrade: drill and restore the old set"):
-            assert old_set.id in site.laptop.skep("stack", "backups", "shop")
-            assert "1 database (shop)" in site.laptop.skep("stack", "drill", "shop", "--wait")
+        with phase("upgrade: read and restore the old set"):
+            read_old_set(site, old_set)
             restore_shop(site, old_set)
-        with phase("upgrade: build and back up"):
-            build_and_back_up(site)
+        with phase("upgrade: release code"):
+            release_code(site)
         assert site.internet.told("problems") == []
-        with phase("upgrade: replace the proxy"):
-            replace_proxy(site)
+        with phase("upgrade: extend the proxy"):
+            extend_proxy(site)
         site.check_logs()
 
 
-def deploy(site: Site) -> None:
-    laptop = site.laptop
-    assert versions(site) == {RELEASE}
+def write_stacks(laptop: Laptop, release: str) -> None:
+    """Write the stack files of a release, and the shop's source."""
     source = laptop.network.home / "shop"
     source.mkdir()
     (source / "Dockerfile").write_text(DOCKERFILE)
     commit(source)
     laptop.add_buildx()
-    laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\n")
-    for file in FILES.iterdir():
+    for file in (FILES / release).iterdir():
         laptop.write(f"stacks/{file.stem}/compose.yaml", file.read_text())
-    laptop.skep("secret", "encrypt-env", "shop")
+
+
+def deploy(site: Site) -> None:
+    laptop = site.laptop
+    assert versions(site) == {RELEASE}
+    write_stacks(laptop, RELEASE)
+    laptop.write("stacks/wiki/.env", "RELEASE=1\n")
+    laptop.skep("env", "set", "shop", f"DOMAIN={DOMAIN}", f"TOKEN={TOKEN}")
     laptop.install()
+    laptop.write("stacks/wiki/.env", "RELEASE=2\n")
+    laptop.skep("deploy", "wiki", "--yes")
+    laptop.skep("stack", "rollback", "wiki", "--wait")
+    commit(laptop.folder)
+
+
+def status(site: Site) -> dict[str, Any]:
+    return json.loads(site.laptop.call("skep", "status", "-o", "json").stdout)
 
 
 def versions(site: Site) -> set[str]:
     """Of the program on each host, and of the leading server."""
-    leader = json.loads(site.laptop.call("skep", "status", "-o", "json").stdout)["server"]["version"]
+    leader = status(site)["server"]["version"]
     return {leader, *(host.run("skep --version").split()[-1] for host in site.hosts)}
 
 
@@ -124,14 +142,13 @@ def services_of(started: set[str]) -> list[str]:
     return sorted(line.removeprefix("/").partition(".")[0] for line in started)
 
 
-def files_of(laptop: Laptop) -> dict[Path, bytes]:
-    """The folder without its marker, whose serial grows with each change of the servers."""
-    files = (file for file in laptop.folder.rglob("*") if file.is_file() and file.name != MARKER_FILE)
-    return {file: file.read_bytes() for file in files}
+def changed_files(laptop: Laptop) -> set[str]:
+    """The files of the folder that differ from its last commit."""
+    return {*git(laptop.folder, "ls-files", "--modified", "--others").splitlines()}
 
 
 def problems(site: Site) -> list[object]:
-    return json.loads(site.laptop.call("skep", "status", "-o", "json").stdout)["problems"]
+    return status(site)["problems"]
 
 
 def certificate_count(site: Site) -> int:
@@ -146,39 +163,35 @@ def await_shop(site: Site) -> None:
     eventually(lambda: [Customers(site).ask("GET", kind)[0] for kind in ROUTES], [200, 200])
 
 
+def backups(site: Site, **variables: str) -> dict[str, Any]:
+    return json.loads(site.laptop.call("skep", "stack", "backups", "shop", "-o", "json", **variables).stdout)
+
+
+def snapshots(site: Site, tag: str) -> list[object]:
+    """As plain restic finds them in the bucket's files."""
+    return json.loads(restic.read(site.internet.bucket, "snapshots", "--json", "--no-lock", f"--tag={tag}"))
+
+
 def back_up(site: Site, customers: Customers, released: dict[str, str]) -> OldSet:
-    """The release takes a set, and drills it by itself, because it is the first one."""
-
-    def backups() -> dict[str, Any]:
-        return json.loads(site.laptop.call("skep", "stack", "backups", "shop", "-o", "json", **released).stdout)
-
+    """The release takes a frozen set with its build, and drills it by itself, because it is the first one."""
     began_s = time.monotonic()
     site.laptop.call("skep", "stack", "backup", "shop", "--wait", **released).check_returncode()
-    eventually(lambda: bool(backups()["lastProof"]), True, poll_s=5)
-    (taken,) = backups()["sets"]
+    eventually(lambda: site.laptop.call("skep", "stack", "wait", "shop", "drill", **released).returncode, 0, poll_s=5)
+    listed = backups(site, **released)
+    assert any(transfer["frozenSeconds"] for transfer in listed["transfers"])
+    assert saved_builds(site)
+    (taken,) = listed["sets"]
     return OldSet(taken["id"][:8], customers.acknowledged(until_s=began_s))
 
 
-def upgrade(site: Site) -> None:
-    """The new command line first talks to the old servers. Then only these servers restart."""
+def read_old_set(site: Site, old_set: OldSet) -> None:
+    """The set passes a drill, and a file can be downloaded from it."""
     laptop = site.laptop
-    started = containers(site)
-    assert len({*services_of(started)}) == 7
-    folder = files_of(laptop)
-    assert DOMAIN in laptop.skep("status")
-    laptop.skep("stack", "backups", "shop")
-    laptop.install("--dry-run")
-    assert versions(site) == {RELEASE}
-
-    laptop.install()
-    assert versions(site) == {__version__}
-    assert "No changes" in laptop.install()
-    assert DOMAIN in laptop.skep("status")
-    assert containers(site) == started
-    assert files_of(laptop) == folder
-    assert problems(site) == []
-    assert site.internet.told("problems") == []
-    assert saved_builds(site) == []
+    assert "1 database (shop)" in laptop.skep("stack", "drill", "shop", "--at", old_set.id, "--wait")
+    id = max(id for kind, id in old_set.acknowledged if kind == "uploads")
+    target = laptop.network.home / "upload"
+    laptop.skep("stack", "download", "shop", f"web:/uploads/{id}", str(target), "--at", old_set.id)
+    assert target.read_bytes() == upload(id)
 
 
 def restore_shop(site: Site, old_set: OldSet) -> None:
@@ -200,59 +213,78 @@ def restore_shop(site: Site, old_set: OldSet) -> None:
 # --- The changelog's steps
 
 
-def add_firewall(site: Site) -> None:
-    """Each host gets the table, and no container restarts."""
+def upgrade(site: Site) -> None:
+    """The new command line first talks to the old servers. The install then turns the secrets into text."""
     laptop = site.laptop
-    started = containers(site)
-    laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
+    assert DOMAIN in laptop.skep("status")
+    laptop.skep("stack", "backups", "shop")
+    laptop.install("--dry-run")
+    assert versions(site) == {RELEASE}
+    assert changed_files(laptop) == set()
+
     laptop.install()
-    for host in site.hosts:
-        assert "4789" in host.run("nft list table inet skep")
-    assert containers(site) == started
-
-
-def planned_restarts(plan: str) -> list[str]:
-    """The service of each replica that an install's plan restarts, sorted."""
-    rows = re.findall(r"service +(\S+) +configured +restarts (\d+) replica", plan)
-    return sorted(service for service, count in rows for _ in range(int(count)))
-
-
-def switch_defaults(site: Site, older_plan: str) -> None:
-    """Exactly the planned containers start. The release's server has made `older_plan`."""
-    laptop = site.laptop
-    started = containers(site)
-    plan = laptop.install("--new-defaults", "--dry-run")
-    laptop.install("--new-defaults")
-    restarted = services_of(containers(site) - started)
-    assert restarted == ["shop_db", "shop_migrate", "shop_web", "wiki_db"]
-    assert planned_restarts(plan) == restarted
-    assert planned_restarts(older_plan) == restarted
+    assert versions(site) == {__version__}
+    secrets = {f"secrets/{file.name}": file.read_bytes() for file in laptop.folder.glob("secrets/*.age")}
+    assert all(content.isascii() for content in secrets.values())
+    assert changed_files(laptop) == {MARKER_FILE, "secrets/.gitattributes", *secrets}
+    commit(laptop.folder)
     assert "No changes" in laptop.install()
-    await_shop(site)
+    assert DOMAIN in laptop.skep("status")
+    assert problems(site) == []
+    assert site.internet.told("problems") == []
 
 
-def build_and_back_up(site: Site) -> None:
-    """The build's record learns of its HEALTHCHECK. A backup saves the build, and no longer stops a service."""
+def hand_over_builds(site: Site) -> None:
+    """The repository learns which builds run, and the folder does without its record."""
     laptop = site.laptop
-    started = containers(site)
-    laptop.install("--build")
-    assert json.loads((laptop.folder / BUILDS_FILE).read_text())["builds"]["shop/web"]["healthcheck"]
-    laptop.skep("stack", "backup", "shop", "--wait")
-    assert len(saved_builds(site)) == 1
-    assert containers(site) - started == set()
+    saved = saved_builds(site)
+    assert snapshots(site, RELEASE_TAG) == []
+    laptop.write("skep.toml", 'build_record = "servers"\n' + (laptop.folder / "skep.toml").read_text())
+    assert f"Delete {BUILDS_FILE}" in laptop.install()
+    assert len(snapshots(site, RELEASE_TAG)) == 1
+    assert saved_builds(site) == saved
+    (laptop.folder / BUILDS_FILE).unlink()
+    commit(laptop.folder)
+    assert "No changes" in laptop.install()
 
 
-def replace_proxy(site: Site) -> None:
-    """Each proxy keeps its certificate, and responds to a balancer's check."""
+def add_frequent_backups(site: Site) -> None:
+    """The deploy builds the same image as the release did. A backup follows without a command."""
     laptop = site.laptop
-    assert NEW_PROXY in (ROOT / "CHANGELOG.md").read_text()
+    stack = (FILES / RELEASE / "shop.yaml").read_text()
+    laptop.write("stacks/shop/compose.yaml", stack.replace("backup: offsite", "backup: {to: offsite, every: 5m}"))
+    laptop.skep("deploy", "shop", "--yes")
+    commit(laptop.folder)
+    eventually(lambda: len(snapshots(site, SEAL_TAG)), 2, within_s=EVERY_MIN_S + WITHIN_S, poll_s=15)
+    assert [one["reason"] for one in backups(site)["sets"]] == ["frequent", "manual"]
+
+
+def release_code(site: Site) -> None:
+    """The folder stays as it is, and the new container gets the variable that the release has encrypted."""
+    laptop = site.laptop
+    source = laptop.network.home / "shop"
+    (source / "Dockerfile").write_text(f"{DOCKERFILE}RUN echo new >/code\n")
+    commit(source)
+    laptop.skep("deploy", "shop", "--yes")
+    assert changed_files(laptop) == set()
+    assert laptop.skep("exec", "shop", "web", "--", "sh", "-c", 'cat /code; echo "$TOKEN"') == f"new\n{TOKEN}\n"
+
+
+def extend_proxy(site: Site) -> None:
+    """With the doctor's lines, each proxy keeps its certificate, and a stopped shop answers 503."""
+    laptop = site.laptop
     certificates = site.certificates()
-    laptop.call("sh", "-c", NEW_PROXY.replace("YOUR_EMAIL", "ops@example.test")).check_returncode()
-    laptop.install()
+    (suggestion,) = json.loads(laptop.call("skep", "doctor", NAME, "-o", "json").stdout)["suggestions"]
+    lines = YAML(typ="safe").load(suggestion.partition("\n")[2])
+    stack = YAML(typ="safe").load(laptop.folder / PROXY_FILE)
+    stack["services"]["traefik"]["command"] += lines["command"]
+    stack["services"]["traefik"]["deploy"]["labels"] |= lines["deploy"]["labels"]
+    laptop.write(PROXY_FILE, json.dumps(stack))
+    laptop.skep("deploy", "proxy", "--yes")
     eventually(lambda: certificate_count(site), len(site.hosts))
     assert site.certificates() == certificates
     await_shop(site)
-    for host in site.hosts:
-        assert laptop.call("curl", "-s", "--noproxy", "*", f"http://{host.address}/.proxy-ready").stdout == "OK"
-    assert "No changes" in laptop.install()
+    eventually(lambda: [count["cause"] for count in status(site)["requests"]], [""], within_s=2 * WITHIN_S, poll_s=10)
     eventually(lambda: (problems(site), site.internet.open_problems()), ([], set()), poll_s=3)
+    laptop.skep("stack", "stop", "shop", "--wait")
+    eventually(lambda: site.internet.ask(DOMAIN, "GET", "/")[0], 503)

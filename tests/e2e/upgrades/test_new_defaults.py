@@ -1,6 +1,7 @@
 """The last release with only the old defaults installs a host. One install upgrades it, and switches the defaults."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,13 +9,14 @@ import pytest
 
 from skep.model.folder import MARKER_FILE
 from tests.e2e.laptop import Laptop
-from tests.e2e.site.installation import Site, installed_site
+from tests.e2e.site.installation import DOMAIN, Site, installed_site
 from tests.e2e.upgrades.release import install_release
-from tests.e2e.upgrades.test_installation import containers, services_of
+from tests.e2e.upgrades.test_installation import await_shop, containers, services_of, write_stacks
 from tests.installation.folders import contents
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
+RELEASE = "0.5.0"
 SHOP = """\
 x-skep: {backup: offsite}
 services:
@@ -31,7 +33,7 @@ volumes:
 
 @pytest.fixture
 def released(tmp_path: Path) -> dict[str, str]:
-    return install_release("0.5.0", tmp_path)
+    return install_release(RELEASE, tmp_path)
 
 
 @pytest.fixture
@@ -40,15 +42,15 @@ def site(released: dict[str, str], laptop: Laptop) -> Iterator[Site]:
     current = laptop.variables
     laptop.variables = current | released
     with installed_site(laptop, 1) as site:
-        laptop.write("stacks/shop/compose.yaml", SHOP)
-        laptop.install()
         laptop.variables = current
         yield site
 
 
 @pytest.mark.timeout(1800)
-def test_the_switch_restarts_nothing(site: Site) -> None:
+def test_the_switch_restarts_nothing(site: Site, released: dict[str, str]) -> None:
     laptop = site.laptop
+    laptop.write("stacks/shop/compose.yaml", SHOP)
+    laptop.install(exits=0, **released)
     started = containers(site)
     assert services_of(started) == ["proxy_traefik", "shop_migrate", "shop_web"]
     folder = contents(laptop.folder)
@@ -68,3 +70,33 @@ def test_the_switch_restarts_nothing(site: Site) -> None:
     laptop.skep("stack", "rollback", "shop", "--wait")
     assert containers(site) == started
     site.check_logs()
+
+
+@pytest.mark.timeout(1800)
+def test_compose_files_and_databases_restart_as_planned(site: Site, released: dict[str, str]) -> None:
+    """The upgrade and the firewall restart nothing. Both the older server and the new one foresee each restart."""
+    laptop = site.laptop
+    write_stacks(laptop, RELEASE)
+    laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\n")
+    laptop.install(exits=0, **released)
+    started = containers(site)
+    older_plan = laptop.install("--new-defaults", "--dry-run")
+    laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
+    laptop.install()
+    assert "4789" in site.data_host.run("nft list table inet skep")
+    assert containers(site) == started
+
+    plan = laptop.install("--new-defaults", "--dry-run")
+    laptop.install("--new-defaults")
+    restarted = services_of(containers(site) - started)
+    assert restarted == ["shop_db", "shop_migrate", "shop_web", "wiki_db"]
+    assert planned_restarts(plan) == restarted
+    assert planned_restarts(older_plan) == restarted
+    assert "No changes" in laptop.install()
+    await_shop(site)
+
+
+def planned_restarts(plan: str) -> list[str]:
+    """The service of each replica that an install's plan restarts, sorted."""
+    rows = re.findall(r"service +(\S+) +configured +restarts (\d+) replica", plan)
+    return sorted(service for service, count in rows for _ in range(int(count)))
