@@ -61,6 +61,11 @@ def test_the_prompts_hide_the_keys(secrets: Secrets) -> None:
     assert secrets.get(KEYS) == STORED
 
 
+@pytest.mark.usefixtures("secrets")
+def test_missing_keys_are_asked_for_on_standard_input() -> None:
+    assert "S3 bucket on standard input" in refusal(keys=b"")
+
+
 def test_an_interrupted_setup_keeps_its_password(secrets: Secrets) -> None:
     secrets.put(PASSWORD, b"first")
     secrets.put(KEYS, STORED)

@@ -35,8 +35,11 @@ def read_value(name: str, *, command: str, raw: bool = False) -> bytes:
     return value
 
 
-def read_words(*names: str) -> list[str]:
-    """One word for each name: from a prompt each, or from a line each of standard input. Raises CommandError."""
+def read_words(subject: str, *names: str) -> list[str]:
+    """One word for each name: from a prompt each, or from a line each of standard input. Raises CommandError.
+
+    `subject` names all of them in an error.
+    """
     if sys.stdin is None:
         raise CommandError("standard input is closed")
     try:
@@ -48,7 +51,8 @@ def read_words(*names: str) -> list[str]:
         raise CommandError("cannot read the values; nothing was changed") from error
     words = [line.strip() for line in lines]
     if len(words) != len(names) or not all(map(_is_word, words)):
-        raise CommandError(f"nothing was changed. Give only these values, each on its own line: {', '.join(names)}")
+        way = "as one word at each prompt" if sys.stdin.isatty() else "on standard input, each alone on its line"
+        raise CommandError(f"nothing was changed. Give {subject} {way}: {', '.join(names)}")
     return words
 
 

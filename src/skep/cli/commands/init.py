@@ -134,7 +134,7 @@ def _add_repository(folder: Folder, url: str) -> None:
 
 
 def _read_keys() -> BucketKeys:
-    keys = BucketKeys(*read_words("Key ID", "Secret key"))
+    keys = BucketKeys(*read_words("the keys of the backups' S3 bucket", "Key ID", "Secret key"))
     if "=" in keys.id.rstrip("="):
         raise CommandError("nothing was changed. Give the two keys without the names of their variables")
     return keys
