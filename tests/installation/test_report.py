@@ -11,6 +11,7 @@ from skep.cli.install.terminal import Terminal
 from skep.installation.builds.records import FolderRecords
 from skep.model.build_record import BuildRecord
 from skep.specs.parse import SourceFile
+from tests.engines.git import git
 from tests.installation.folders import make_folder
 
 TWO_MANAGERS = """
@@ -48,3 +49,19 @@ def test_a_stamp_that_left_the_marker_alone_asks_for_nothing(
     with asking_to_commit(folder, FolderRecords(folder), "deploy"):
         folder.stamped_commit = "1cdc30f"
     assert not capsys.readouterr().out
+
+
+@pytest.mark.parametrize("has_remote", [True, False])
+def test_only_a_folder_with_a_remote_is_told_to_push(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], has_remote: bool
+) -> None:
+    folder = make_folder(tmp_path).folder
+    git(folder.path, "init")
+    if has_remote:
+        git(folder.path, "remote", "add", "origin", str(tmp_path / "origin"))
+    with asking_to_commit(folder, FolderRecords(folder), "deploy"):
+        folder.marker = replace(folder.marker, serial=7)
+        folder.stamped_commit = "1cdc30f"
+    told = capsys.readouterr().out
+    assert told.startswith("Push commit 1cdc30f" if has_remote else "Commit ")
+    assert ("restore" in told) == has_remote

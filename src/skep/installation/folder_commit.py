@@ -49,6 +49,10 @@ class FolderCommit:
         """Whether another commit is checked out by now."""
         return bool(self.head) and _head(self.path) != self.head
 
+    def has_remote(self) -> bool:
+        """Whether the repository has a remote to push to."""
+        return bool(git_output(self.path, "remote"))
+
     def is_published(self) -> bool:
         """Whether a remote's main branch has `head`. Any other commit may yet be amended, rebased or squashed."""
         return bool(self.head and git_output(self.path, "for-each-ref", f"--contains={self.head}", *_MAIN_BRANCHES))

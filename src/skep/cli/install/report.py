@@ -63,7 +63,8 @@ def asking_to_commit(
         yield
     finally:
         changes = {MARKER_FILE: folder.marker != before, BUILDS_FILE: records.has_written}
-        if (commit := folder.stamped_commit) and changes[MARKER_FILE] and not records.has_written:
+        is_only_marker = changes[MARKER_FILE] and not records.has_written
+        if (commit := folder.stamped_commit) and is_only_marker and folder.commit.has_remote():
             say(f"Push commit {commit[:12]}: other copies of the folder now need it.")
             restore = shlex.join(["git", "-C", display_path(folder.path), "restore", MARKER_FILE])
             say(f"Then run `{restore}`, or that file may stop your next pull.")
