@@ -119,6 +119,7 @@ def test_the_result_names_what_needs_a_look() -> None:
     assert "domain: shop.example.org" in result.out
     assert "No data is copied into the volumes: path.media, data." in result.out
     assert "compose.override.yaml is left out" in result.err
+    assert "The stack has no `backup`" in result.out
     assert "APP_URL" in result.err
     assert "each release deletes the files that a service writes in /app" in result.err
 
@@ -151,6 +152,16 @@ def test_only_a_single_repository_gets_the_backup(secrets: Secrets, repositories
     stack = added(secrets, FILES, *MOUNTS)
     assert service(stack, "db").section("x-skep").get("database", "") == database
     assert bool(stack.contents.policies) == bool(database)
+
+
+@pytest.mark.parametrize(
+    ("image", "every_s", "told"), [("postgres:17", 900, "nightly and every 15m"), ("app", 0, "loses up to a day")]
+)
+def test_only_a_database_gets_frequent_backups(secrets: Secrets, image: str, every_s: int, told: str) -> None:
+    Path("skep.toml").write_text("[repositories.offsite]")
+    assert told in add(FILES | {"compose.yaml": SHOP.replace("postgres:17", image)}, *MOUNTS).out
+    policy = read_stacks(secrets.folder, secrets)[0].stack.contents.backup
+    assert (policy.to, policy.every_s) == ("offsite", every_s)
 
 
 def test_a_worker_does_not_inherit_the_domain(secrets: Secrets) -> None:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
+from skep.installation.copies import outdated_copies
 from skep.installation.folder import Folder
 from skep.installation.machines import unused_logins
 from skep.installation.secrets import secret_names
@@ -36,3 +37,6 @@ def ignored_parts(folder: Folder, stacks: Sequence[FolderStack], skipped: Collec
             why = f"It is ignored: there is no stack {name.removesuffix(ENV_SECRET)}"
             yield Fault(f"rename it along with its stack, or run `skep secret rm {name}`. {why}", file=file)
     yield from unused_logins(folder.machines())
+    for stack in stacks:
+        if stack.spec.name not in skipped:
+            yield from outdated_copies(folder.path, stack)

@@ -22,6 +22,7 @@ class EnvChange:
     was_plain: a plain file was encrypted and removed. stacks: the stack, and the others that the change affects.
     unused: the variables that were set, but reach no service. errors: those of a stack that was invalid before too.
     other_files: the names of the variables in each of the stack's other files, apart from its `.env`.
+    stack_file: its path in the folder. Empty if the stack is invalid.
     """
 
     is_written: bool
@@ -30,6 +31,7 @@ class EnvChange:
     unused: list[str]
     errors: tuple[Fault, ...]
     other_files: Mapping[str, set[str]]
+    stack_file: str
 
 
 class _Reading:
@@ -39,6 +41,7 @@ class _Reading:
         stacks, self.errors = read_folder(file.folder_with(secrets, content), secrets.folder.marker.name)
         self.results = {read.spec.name: (read.mark, read.stack.builds) for read in stacks}
         self.other_files = {read.spec.name: other_files(read.stack) for read in stacks}
+        self.stack_files = {read.spec.name: read.file for read in stacks}
         self._used = {variable for read in stacks for variable in read.stack.encrypted.used_from(file.name)}
 
     def arrivals(self, name: str) -> set[str]:
@@ -72,7 +75,8 @@ def change_variables(secrets: Secrets, stack: str, values: Values, file: Variabl
             file.write(secrets, new)
     affected = {name for name, result in after.results.items() if result != before.results.get(name)}
     errors = after.errors.get(stack, ())
-    return EnvChange(was_plain or new != old, was_plain, sorted({stack, *affected}), unused, errors, others)
+    stack_file = after.stack_files.get(stack, "")
+    return EnvChange(was_plain or new != old, was_plain, sorted({stack, *affected}), unused, errors, others, stack_file)
 
 
 def _misplaced(names: list[str], text: EnvText, others: Mapping[str, set[str]]) -> Iterator[Fault]:

@@ -11,13 +11,14 @@ from skep.cli.errors import CommandError
 from skep.cli.output import plain, say, tell
 from skep.cli.question import can_ask
 from skep.installation.folder import Folder, display_path
-from skep.installation.projects.addition import Addition, Destination, plan_addition
+from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, Destination, plan_addition
 from skep.installation.projects.disk import find_destination, open_project, write_draft
 from skep.installation.projects.draft import STACK_FILE
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.questions import Answers, MountKind, Question
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
+from skep.model.durations import duration_text
 from skep.model.errors import Fault, InvalidError
 from skep.specs.compose.bodies import is_external
 from skep.specs.compose.domains import PORT_MAX
@@ -139,6 +140,7 @@ def _print_files(addition: Addition, secrets: Secrets) -> None:
     say(*(f"    {line}".rstrip() for line in draft.text().splitlines()), "")
     if draft.copies:
         say(plain(f"Copied beside it, unencrypted: {', '.join(draft.copies)}"))
+        say("Deploys read these copies, and only warn if the project's own files change.")
     for name, origin in draft.origins.items():
         say(plain(f"Encrypted {origin} as {display_path(secrets.path(name))}"))
     if any(path != project.dotenv for path in project.variable_files.intersection(project.texts)):
@@ -146,6 +148,19 @@ def _print_files(addition: Addition, secrets: Secrets) -> None:
     volumes = addition.stack.project.section("volumes")
     if own := [key for key, volume in volumes.items() if not is_external(volume)]:
         say(f'No data is copied into the volumes: {", ".join(own)}. See "Bring existing data" in docs/deploy.md.')
+        say(_backup_line(addition))
+
+
+def _backup_line(addition: Addition) -> str:
+    """Say how much of the volumes' data a dead host would lose."""
+    policy = addition.stack.contents.backup
+    if policy is None:
+        return "The stack has no `backup`. Without one, a dead host loses all its data. See docs/data.md."
+    if policy.every_s:
+        cost = 'For the cost, see "Back up every few minutes" in docs/data.md'
+        return f"Backups run nightly and every {duration_text(policy.every_s)}. {cost}."
+    frequent = f"`backup: {{to: {policy.to}, every: {BACKUP_INTERVAL}}}`"
+    return f"Backups run nightly, so a dead host loses up to a day of data. For more of them, write {frequent}."
 
 
 def _print_remarks(addition: Addition) -> None:

@@ -13,10 +13,11 @@ from skep.cli.install.records import RecordExchange
 from skep.cli.install.report import asking_to_commit
 from skep.cli.install.room import make_room
 from skep.cli.install.terminal import Terminal, interruptible
-from skep.cli.output import say
+from skep.cli.output import plain, say
 from skep.cli.polling import reject_stale
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.records import FolderRecords
+from skep.installation.copies import outdated_copies
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.managers import manager_logins
@@ -51,7 +52,9 @@ def build(stack: str | None, any_commit: bool) -> None:
     exchange = RecordExchange(
         secrets, stack_reader(folder, secrets), records, Purpose.BUILD, skipped, checks_commits=not any_commit
     )
-    builds = _chosen(exchange.stacks(), stack)
+    stacks = exchange.stacks()
+    builds = _chosen(stacks, stack)
+    _warn_of_copies(folder, [one for one in stacks if one.spec.name not in skipped])
     terminal = Terminal(is_confirmed=True)
     builder = FolderBuilder(
         folder,
@@ -81,6 +84,13 @@ def _chosen(stacks: Sequence[FolderStack], name: str | None) -> list[ServiceBuil
     if not builds:
         raise CommandError(f"no service{f' of {name}' if name else ''} has `build:` without an `image`")
     return builds
+
+
+def _warn_of_copies(folder: Folder, stacks: Sequence[FolderStack]) -> None:
+    """Name the outdated copies of a project's files. A push deploys them without a look at the project."""
+    for stack in stacks:
+        for warning in outdated_copies(folder.path, stack):
+            say(f"Warning: {plain(str(warning))}")
 
 
 def _ask_servers(client: Client, exchange: RecordExchange, stack: str | None) -> list[str]:

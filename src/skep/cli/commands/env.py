@@ -166,7 +166,8 @@ def _warnings(stack: str, file: VariableFile, values: Values, change: EnvChange)
         advice = "A service's `environment` or a later file may override this file"
         if isinstance(file, DotEnv):
             flags = "".join(f", or pass `--file {other}`" for other in change.other_files)
-            advice = f"Add `{change.unused[0]}:` without a value to a service's `environment`{flags}"
+            stack_file = display_path(file.folder.path / change.stack_file)
+            advice = f"Add `{change.unused[0]}:` without a value to a service's `environment` in {stack_file}{flags}"
         yield f"no service of {stack} uses {', '.join(change.unused)}. {advice}"
     for other, names in change.other_files.items():
         if shared := sorted(names.intersection(values)):

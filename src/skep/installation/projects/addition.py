@@ -32,6 +32,8 @@ from skep.specs.compose.host import absolute
 from skep.specs.compose.reader import Stack
 from skep.specs.compose.shapes import EXTENSION
 
+BACKUP_INTERVAL = "15m"
+
 
 @dataclass(frozen=True, slots=True)
 class Destination:
@@ -66,7 +68,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     if questions:
         return questions
 
-    draft = Draft(destination.name, project)
+    draft = Draft(destination.name, destination.directory, project)
     if chosen:
         draft.document["include"] = [{"path": [escaped(draft.place(path)) for path in project.included]}]
     else:
@@ -125,12 +127,18 @@ def _is_relative(location: str) -> bool:
 
 
 def _add_backup(draft: Draft, destination: Destination) -> None:
-    """Back the stack up to the only repository, with a dump of each database that needs no other change for it."""
-    draft.section(EXTENSION)["backup"] = destination.repositories[0]
+    """Back the stack up to the only repository, with a dump of each database that needs no other change for it.
+
+    Only a stack with a dump gets frequent backups. They stop nothing, so they may be unable to save files.
+    """
+    [repository] = destination.repositories
+    draft.section(EXTENSION)["backup"] = repository
     for service in read_draft(draft, destination.defaults).contents.services:
         if not service.options.dump_of and (database := database_to_advise(service.body)):
             name = str(service.body["Name"]).removeprefix(f"{draft.name}_")
             draft.section("services", name, EXTENSION)["database"] = database
+    if any(service.options.database for service in read_draft(draft, destination.defaults).contents.services):
+        draft.section(EXTENSION)["backup"] = {"to": repository, "every": BACKUP_INTERVAL}
 
 
 def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:

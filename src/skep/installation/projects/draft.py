@@ -12,6 +12,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.nodes import Node
 from ruamel.yaml.representer import RoundTripRepresenter
 
+from skep.installation.copies import COPIES_FILE, Origin, digest_of, encode_origins
 from skep.installation.projects.project import Project, escaped
 from skep.model.errors import RefusedError
 from skep.model.folder import SECRETS, SUFFIX
@@ -34,7 +35,7 @@ class Override:
 
 
 class Draft:
-    """The stack `name`, while it is made of a project.
+    """The stack `name`, while it is made of a project. `directory` is the absolute path that it will have.
 
     copies: the contents of files, by their paths in the stack's folder.
     secrets, origins: the value of each secret, and its file in the project.
@@ -42,14 +43,16 @@ class Draft:
     warnings: the differences from the project that the reader of stacks cannot see.
     """
 
-    def __init__(self, name: str, project: Project) -> None:
+    def __init__(self, name: str, directory: str, project: Project) -> None:
         self.name = name
+        self._directory = directory
         self.project = project
         self.copies: dict[str, bytes] = {}
         self.secrets: dict[str, bytes] = {}
         self.origins: dict[str, str] = {}
         self.document: dict[str, Any] = {EXTENSION: {"compose": True}}
         self.warnings: list[str] = []
+        self._copied_from: dict[str, Origin] = {}
         # An extended docker-compose.yml must keep its name, but a stack's folder has only one stack file.
         has_clash = any(project.files.relative(path) in FILE_NAMES for path in project.texts)
         self._base = "project" if has_clash else "."
@@ -72,11 +75,14 @@ class Draft:
         place = posixpath.normpath(self.place(path))
         if name.startswith("../"):
             raise RefusedError(f"{posixpath.dirname(path)} is outside the project: name a folder that holds both")
-        if place in FILE_NAMES:
+        if place in (*FILE_NAMES, COPIES_FILE):
             raise RefusedError(f"a service reads {name}, whose name is reserved for the stack's own file")
         if place not in self.copies and self.project.files.is_ignored(path):
             self.warnings.append(f"the project's git ignores {name}: check its copy for passwords before you commit")
         self.copies[place] = content
+        included = self.project.included
+        original = posixpath.relpath(included.get(path, path), self._directory)
+        self._copied_from[place] = Origin(original, digest_of(content), is_included=path in included)
 
     def encrypt(self, path: str, value: bytes) -> str:
         """Add a secret for a file of the project, and return its path for `compose.yaml`."""
@@ -102,7 +108,8 @@ class Draft:
 
     def files(self) -> dict[str, bytes]:
         """All files of the stack's folder."""
-        return {**self.copies, STACK_FILE: self.text().encode()}
+        record = {COPIES_FILE: encode_origins(self._copied_from)} if self.copies else {}
+        return {**self.copies, **record, STACK_FILE: self.text().encode()}
 
 
 class _Representer(RoundTripRepresenter):

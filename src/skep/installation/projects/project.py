@@ -67,7 +67,7 @@ class Project:
     """
 
     files: ProjectFiles
-    included: Sequence[str]
+    included: Mapping[str, str]
     dotenv: str
     document: Section = field(repr=False)
     texts: Mapping[str, bytes] = field(repr=False)
@@ -136,7 +136,7 @@ def read_project(files: ProjectFiles, chosen: Sequence[str], stack: str, default
     if others := sorted(map(files.relative, loader.dotenv_files.intersection(texts) - {dotenv})):
         advice = f"move those of {', '.join(others)} to {files.relative(dotenv)}"
         raise RefusedError(f"the variables of an include cannot be encrypted by themselves: {advice}")
-    return Project(files, list(originals), dotenv, document, texts, loader.env_files, builds)
+    return Project(files, originals, dotenv, document, texts, loader.env_files, builds)
 
 
 def _by_copy(paths: Sequence[str], directory: str) -> dict[str, str]:
