@@ -152,6 +152,20 @@ def test_the_plan_keeps_each_other_change_and_warning(shop: Shop) -> None:
     assert any(line.startswith("  Blocked:") for line in shop.plan("2"))
 
 
+def test_both_plans_name_the_errors_of_a_stop_first_release(shop: Shop) -> None:
+    def mentions(**flags: Any) -> int:
+        return sum("visitors of shop.test get errors for some seconds" in line for line in shop.plan("2", **flags))
+
+    shop.keep_only_web()
+    shop.services["web"]["deploy"] = {"update_config": {"order": "stop-first"}}
+    shop.start()
+    assert (mentions(), mentions(is_short=False), mentions(builds_again=False)) == (1, 1, 0)
+    shop.services["web"]["user"] = "7"
+    assert (mentions(), mentions(is_short=False)) == (1, 1)
+    shop.services["web"]["deploy"] = {"update_config": {"order": "start-first"}}
+    assert mentions() == 0
+
+
 @pytest.mark.slow
 def test_a_release_prints_only_the_steps_that_it_has_seen(shop: Shop) -> None:
     shop.start()

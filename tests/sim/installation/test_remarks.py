@@ -61,13 +61,14 @@ def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:
     assert warnings <= {*first_remarks(roads)}
 
 
-def test_a_release_notes_only_its_backup(roads: Roads) -> None:
+def test_a_release_notes_only_its_gap_and_its_backup(roads: Roads) -> None:
     laptop = roads.laptop
     write(roads, {"image": "web:1"})
     StackServer(laptop, laptop.read(), StackOptions()).apply(laptop.read(), {})
     laptop.run(roads.site.sleep(30))
     write(roads, {"image": "web:2"})
-    [note] = remarks(laptop.plan())
+    gap, note = remarks(laptop.plan())
+    assert "get errors for some seconds" in gap
     assert note.startswith("Note: the dump of shop_db is first saved")
 
 

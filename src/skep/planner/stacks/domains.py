@@ -172,6 +172,26 @@ def _bypassing_ports(service: StackService) -> list[str]:
     return found
 
 
+def outage_note(service: StackService, replicas: int | None = None) -> str:
+    """Say that visitors get errors, if a release stops all `replicas` at once. The default is the file's number."""
+    if replicas is None:
+        replicas = _declared_replicas(service)
+    pace = object_at(service.body, "UpdateConfig")
+    at_once = (number_at(pace, "Parallelism") or replicas) if pace else 1
+    if not service.options.domains or pace.get("Order") == "start-first" or not 0 < replicas <= at_once:
+        return ""
+    names = listing(list(service.options.domains))
+    return f"visitors of {names} get errors for some seconds while {service.body['Name']} is replaced (stop-first)"
+
+
+def _declared_replicas(service: StackService) -> int:
+    """0 for a global service, whose number only the Swarm knows."""
+    if "Global" in object_at(service.body, "Mode"):
+        return 0
+    replicas = value_at(service.body, "Mode", "Replicated", "Replicas")
+    return replicas if isinstance(replicas, int) else 1
+
+
 def gap_note(service: StackService, *, rolls_back: bool) -> str:
     """Say why releases of a service interrupt its domains. Empty if they do not, or if its file asks for that.
 

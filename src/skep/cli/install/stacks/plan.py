@@ -16,7 +16,7 @@ from skep.model.stack import StackContents
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, needs_of, waves
-from skep.planner.stacks.domains import lan_notes
+from skep.planner.stacks.domains import lan_notes, outage_note
 from skep.planner.stacks.objects import declared, external
 from skep.planner.stacks.ports import port_remarks
 from skep.planner.volumes.paths import path_notes
@@ -98,6 +98,9 @@ def plan_stacks(
     ordered = {name: found.due[name] for name in _in_order(found.needs)} | renewed
     planned = [_planned(server, found, stack, expected[name]) for name, stack in ordered.items()]
     notes = [*found.abandoned(renewed), *found.notes(renewed)]
+    if options.builds_again and options.pull is not Pull.ONLY:
+        effects = {entry.stack.spec.name: entry.effects for entry in planned}
+        notes += (note for stack in compared for note in _possible_outages(stack, effects.get(stack.spec.name)))
     return StacksPlan(
         lines=[*(line for entry in planned for line in _full_lines(entry, options)), *notes],
         has_work=bool(found.due),
@@ -108,6 +111,17 @@ def plan_stacks(
         notes=notes,
         commits=found.commits,
     )
+
+
+def _possible_outages(stack: FolderStack, effects: DeployEffects | None) -> Iterator[str]:
+    """Name the domains that a new build would interrupt, unless the server's plan covers its service."""
+    if effects and effects.is_blocked:
+        return
+    covered = effects.started | effects.new_builds if effects else frozenset()
+    built = {build.service for build in stack.stack.builds if build.record and build.workload not in covered}
+    for service in stack.spec.contents.services:
+        if service.name in built and (note := outage_note(service)):
+            yield f"stack/{stack.spec.name}: if the image changes, {note}"
 
 
 def _expected_builds(stack: FolderStack, found: Comparison, options: StackOptions) -> list[ServiceBuild]:
