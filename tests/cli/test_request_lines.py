@@ -17,6 +17,16 @@ def test_each_domain_has_its_figures_and_their_limits() -> None:
     ]
 
 
+def test_a_domain_that_was_down_never_has_0_failed() -> None:
+    down = {**HOUR, "failed": 0, "downMinutes": 1, "turnedAway": 55}
+    hours = down, {**down, "turnedAway": None}, {**down, "failed": 2}
+    assert request_lines([{"requests": hour} for hour in hours])[1:] == [
+        "    shop.test  1,204 requests, and 55 to any name turned away in 1 min with downtime",
+        "    shop.test  1,204 requests, and an unknown number turned away in 1 min with downtime",
+        "    shop.test  1,204 requests, 2 failed, and 55 to any name turned away in 1 min with downtime",
+    ]
+
+
 def test_a_site_without_figures_gets_one_line() -> None:
     assert request_lines([{"requests": UNREAD}] * 2) == ["  Requests are not measured: no proxy"]
 

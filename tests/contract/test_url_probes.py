@@ -271,6 +271,13 @@ async def test_a_reply_lists_each_response_that_a_router_has_counted(real: Real)
     assert (await FakeUrlProbes({check.url: lambda: 302}).probe(check)).routed == (first,)
 
 
+async def test_a_reply_lists_the_503_of_the_fallback_router(real: Real) -> None:
+    check = await real.serve(response(503))
+    expected = (RoutedResponse("", f"{NAME}/up", 503),)
+    assert (await probe(check)).routed == expected
+    assert (await FakeUrlProbes({check.url: lambda: 503}).probe(check)).routed == expected
+
+
 @pytest.mark.parametrize(
     ("mark", "status", "expected"),
     [

@@ -51,7 +51,8 @@ class FakeUrlProbes:
         is_foreign = check.misses_router(UrlReply("", status, is_marked=is_marked))
         remark = ", but not from the service's router" if is_foreign else ""
         valid_s = self.valid_s if has_tls and check.verifies else None
-        routed = (RoutedResponse(check.mark, name + urlsplit(check.url).path, status),) if is_marked else ()
+        response = RoutedResponse(check.mark if is_marked else "", name + urlsplit(check.url).path, status)
+        routed = (response,) if is_marked or status == 503 else ()
         return UrlReply(f"HTTP {status}{remark}", status, None, valid_s, is_marked, routed=routed)
 
     async def _silence(self) -> UrlReply:

@@ -42,6 +42,7 @@ RULE = {
     "rare writes": (([IDLE] * 43 + [ORDER]) * 5, True),
     "too rare": (([IDLE] * 44 + [ORDER]) * 5, False),
     "a success between": ([ORDER] * 4 + [minute(good_writes=1)] + [ORDER] * 4, False),
+    "unknown names": ([replace(IDLE, was_down=True, turned_away=999)] * 10, False),
     "an outage": ([OUTAGE] * 9 + [IDLE], False),
     "one proxy is enough": ([replace(FAILING, cause="unreadable")] * 5, True),
     "nine calm minutes": ([FAILING] * 5 + [IDLE] * 14, True),
@@ -78,6 +79,12 @@ def test_the_last_hour_counts_only_measured_minutes() -> None:
     assert requests_view("a", "b", after([FAILING] * 70)) == RequestsView("a", "b", 600, 120, 60)
     assert requests_view("a", "b", after([FAILING] + [UNREAD] * 60)) == RequestsView("a", "b", cause="unreadable")
     assert requests_view("a", "b", after([replace(IDLE, was_down=True)])).is_partial
+
+
+def test_downtime_shows_before_its_reading_and_without_one() -> None:
+    expected = RequestsView("a", "b", 0, 0, 1, is_partial=True, down_minutes=1)
+    assert requests_view("a", "b", after([IDLE]), was_just_down=True) == expected
+    assert requests_view("a", "b", after([replace(UNREAD, was_down=True), IDLE])) == expected
 
 
 def test_only_the_counters_of_routers_are_read() -> None:

@@ -60,7 +60,7 @@ def test_a_day_of_requests_is_drawn_beside_the_releases(page: Page, site: Site) 
     )
     texts = {-9: "Too old", 200: "Release of shop, generation 2", 220: "Rollback of shop, generation 3"}
     releases = tuple(Annotation(1.8e9 + step * STEP_S, AnnotationKind.RELEASE, text) for step, text in texts.items())
-    hour = RequestsView("shop.test", "web", cause="skep knows no proxy to ask")
+    hour = RequestsView("shop.test", "web", cause="skep knows no proxy to ask", down_minutes=1, turned_away=55)
     history = DomainHistoryView("shop.test", "web", 1.9e9, annotations=releases, requests=hour)
     with (
         patch.object(site.core.charts, "view", AsyncMock(return_value=ChartsView(1.8e9, STEP_S, charts))),
@@ -72,6 +72,7 @@ def test_a_day_of_requests_is_drawn_beside_the_releases(page: Page, site: Site) 
         expect(slider.locator(".chart-release").first).to_have_attribute("d", "M201.00 0V100")
         expect(slider.locator(".chart-failed")).to_have_attribute("d", re.compile("^M201 "))
         expect(day).to_contain_text(f"Requests are not measured now: {hour.cause}")
+        expect(day).to_contain_text("The charts lack the requests turned away then: 55, to any name.")
         expect(day).to_contain_text(texts[220])
         slider.press("ArrowLeft")
         expect(day).to_contain_text(texts[200])

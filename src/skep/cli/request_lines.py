@@ -33,7 +33,17 @@ def _figures(hour: View) -> str:
     if hour["total"] is None:
         return "not measured"
     noun = "request" if hour["total"] == 1 else "requests"
-    figures = f"{hour['total']:,} {noun}, {hour['failed']:,} failed"
+    figures = f"{hour['total']:,} {noun}, {_failures(hour)}"
     span = f"{hour['minutes']} min measured" if hour["minutes"] < HOUR_MINUTES else ""
     remarks = ", ".join(filter(None, (span, "some not counted" if hour["isPartial"] else "")))
     return f"{figures} ({remarks})" if remarks else figures
+
+
+def _failures(hour: View) -> str:
+    """The failed requests. A domain that was down has lost its counters meanwhile, so it never gets "0 failed"."""
+    failed = f"{hour['failed']:,} failed"
+    if not hour.get("downMinutes"):
+        return failed
+    count = f"{hour['turnedAway']:,} to any name" if hour["turnedAway"] else "an unknown number"
+    turned_away = f"and {count} turned away in {hour['downMinutes']} min with downtime"
+    return f"{failed}, {turned_away}" if hour["failed"] else turned_away

@@ -4,7 +4,7 @@ The figures stay in the leader's memory. Only an open problem is stored. `planne
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.observations import Observations
@@ -16,6 +16,7 @@ from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.domains import domain_at, router_mark
+from skep.model.proxy_settings import FALLBACK_ROUTER
 from skep.model.requests import RequestFailure, RequestsView, RequestTotals
 from skep.model.routers import routers_of
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -23,7 +24,7 @@ from skep.model.urls import RoutedResponse, UrlState, UrlView
 from skep.planner.render.stack_service import origin_of
 from skep.planner.requests.counters import NO_REQUESTS, Counts, through
 from skep.planner.requests.reports import release_before, request_problem, requests_view
-from skep.planner.requests.traffic import MINUTE_S, Minute, Traffic, is_outage, judge, with_minute
+from skep.planner.requests.traffic import MINUTE_S, Minute, Traffic, is_down, is_outage, judge, with_minute
 from skep.planner.urls.annotations import of_releases
 from skep.planner.urls.watch import Watch
 from skep.ports import Clock
@@ -35,10 +36,11 @@ REQUESTS = "the counts of requests"
 
 @dataclass(frozen=True, slots=True)
 class _Probed:
-    """A probe's finding about a domain. `is_outage` is as in `Minute`."""
+    """A probe's finding about a domain. `is_outage` and `was_down` are as in `Minute`."""
 
     state: UrlState = UrlState.UNKNOWN
     is_outage: bool = False
+    was_down: bool = False
 
 
 @dataclass(slots=True)
@@ -47,6 +49,10 @@ class _Domain:
 
     traffic: Traffic = field(default_factory=Traffic)
     probed: list[_Probed] = field(default_factory=lambda: [_Probed()])
+
+    @property
+    def was_down(self) -> bool:
+        return any(one.was_down for one in self.probed)
 
 
 class Requests:
@@ -86,7 +92,8 @@ class Requests:
     def view(self, service: str, domain: str) -> RequestsView:
         if self._observations.is_follower:
             return RequestsView(domain, service, cause="only the leader counts them")
-        return requests_view(domain, service, self._traffic(service, domain))
+        known = self._domains.get((service, domain), _Domain())
+        return requests_view(domain, service, known.traffic, was_just_down=known.was_down)
 
     async def totals(self) -> tuple[RequestTotals, ...]:
         return tuple(self._totals(spec.name, domain) for spec in self._specs() for domain in _routers(spec))
@@ -109,7 +116,13 @@ class Requests:
         """Keep the states of a service's domains, so that an outage gets no second problem."""
         for domain in view.domains:
             known = self._domains.setdefault((view.service, domain.name), _Domain())
-            known.probed.append(_Probed(domain.state, is_outage(domain, watch)))
+            known.probed.append(_Probed(domain.state, is_outage(domain, watch), is_down(domain)))
+
+    def note_loss(self, service: str) -> None:
+        """Keep the loss of a service's last ready replica, because a short gap can fall between two probes."""
+        for (name, _), known in self._domains.items():
+            if name == service:
+                known.probed.append(replace(known.probed[-1], was_down=True))
 
     # --- Background work
 
@@ -135,8 +148,9 @@ class Requests:
         self._readings = dict(zip(clusters, await asyncio.gather(*map(self._read, clusters)), strict=True))
         keys = ((spec.name, domain) for spec in specs for domain in _routers(spec))
         self._domains = {key: self._domains.get(key, _Domain()) for key in keys}
+        unrouted_probes = {cluster: self._unrouted_probes(cluster, specs) for cluster in clusters}
         for spec in specs:
-            self._count(spec, at_s)
+            self._count(spec, at_s, unrouted_probes)
         self._responses = {}
         for spec in specs:
             await self._judge(spec)
@@ -151,10 +165,19 @@ class Requests:
         swarm = await self._proxies.swarm(cluster)
         return await self._counters.read(cluster, swarm, before) if swarm else SwarmReading()
 
-    def _count(self, spec: WorkloadSpec, at_s: float) -> None:
+    def _unrouted_probes(self, cluster: str, specs: Sequence[WorkloadSpec]) -> Counts:
+        """The present minute's probes of a cluster's domains that have found no router."""
+        own = (spec for spec in specs if self._observations.made_in(spec.key) == cluster)
+        domains = [domain for spec in own for domain in _routers(spec)]
+        probes = [one for one in self._responses.get("", ()) if domain_at(one.address, domains)]
+        return Counts(failed_reads=len(probes))
+
+    def _count(self, spec: WorkloadSpec, at_s: float, unrouted_probes: Mapping[str, Counts]) -> None:
         """Add the minute to each domain of a service."""
-        reading = self._readings.get(self._observations.made_in(spec.key), SwarmReading())
+        cluster = self._observations.made_in(spec.key)
+        reading = self._readings.get(cluster, SwarmReading())
         growths = reading.growths(spec.name)
+        turned_away = through(FALLBACK_ROUTER, growths).without(unrouted_probes.get(cluster, NO_REQUESTS)).failed
         routers = _routers(spec)
         responses = self._responses.get(router_mark(spec.name), ())
         for domain, router in routers.items():
@@ -163,8 +186,9 @@ class Requests:
                 at_s,
                 through(router, growths) if growths else None,
                 reading.cause(spec.name),
-                was_down=any(one.state.is_down for one in known.probed),
+                was_down=known.was_down,
                 is_outage=any(one.is_outage for one in known.probed),
+                turned_away=turned_away,
             )
             probes = (Counts.of("GET", one.status) for one in responses if domain_at(one.address, routers) == domain)
             known.traffic = with_minute(known.traffic, minute, sum(probes, NO_REQUESTS))

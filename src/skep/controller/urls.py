@@ -83,6 +83,7 @@ class Urls:
 
     The results cause no repair. `stacks/trials.py` judges releases by those of domains.
     The listeners in `on_probe` get each result, and those in `on_responses` the responses that proxies have counted.
+    Those in `on_loss` get the name of each service that loses its last ready replica.
     """
 
     def __init__(
@@ -111,6 +112,7 @@ class Urls:
         self._services: dict[str, _Service] = {}
         self.on_probe: list[Callable[[UrlView, Watch], None]] = []
         self.on_responses: list[Callable[[Sequence[RoutedResponse]], None]] = []
+        self.on_loss: list[Callable[[str], None]] = []
         catalog.listeners.append(self._follow)
 
     # --- Requests
@@ -187,6 +189,8 @@ class Urls:
         service.is_up = not service.is_up
         if not service.is_up:
             service.lost_s = self._clock.monotonic_s()
+            for listener in self.on_loss:
+                listener(key.name)
         if service.shown.state is not UrlState.ANSWERING:
             self._tasks.wake(key.name)
 

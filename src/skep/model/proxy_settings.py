@@ -12,11 +12,14 @@ METRICS_FLAGS = (
     "--metrics.prometheus.addRoutersLabels=true",
 )
 
+FALLBACK_ROUTER = "no-replica"
+FALLBACK_SERVICE_LABEL = "traefik.http.routers.no-replica.service"
+
 FALLBACK_LABELS = {
     "traefik.http.routers.no-replica.entryPoints": "websecure",
     "traefik.http.routers.no-replica.rule": "PathPrefix(`/`)",
     "traefik.http.routers.no-replica.priority": "-1000",
-    "traefik.http.routers.no-replica.service": "noop@internal",
+    FALLBACK_SERVICE_LABEL: "challenges",
     "traefik.http.routers.no-replica.middlewares": "no-replica-headers,no-replica-status",
     "traefik.http.middlewares.no-replica-headers.headers.customResponseHeaders.Retry-After": "30",
     "traefik.http.middlewares.no-replica-headers.headers.customResponseHeaders.Cache-Control": "no-store",
@@ -26,7 +29,8 @@ FALLBACK_LABELS = {
 """The router that answers 503 if no other one matches. Traefik drops a service's router with its last replica.
 
 An allow-list without any visitor gives the status, because a second Traefik service would break the router of the
-challenges. It must never set `ROUTER_HEADER`.
+challenges. So no request reaches its service. That is not `noop@internal`, whose routers Traefik does not count.
+The router must never set `ROUTER_HEADER`.
 """
 
 

@@ -10,6 +10,9 @@ class RequestsView:
     `total` and `failed` are null if nothing was measured. `minutes` is the number of minutes that they cover.
     `isPartial`: they may be too low, because a proxy was unreadable or replaced, or the domain was down.
     `cause` says why the last minute lacks the figures of a proxy, or is empty.
+    `downMinutes` counts the minutes in which the domain was down at some time, the present one included. Unless it
+    is 0, visitors may have got errors that `failed` lacks. `turnedAway` counts the requests that the proxies had no
+    router for in those minutes. They may be for any name, and are not in `total`. It is null if none was counted.
     """
 
     domain: str
@@ -19,6 +22,8 @@ class RequestsView:
     minutes: int = 0
     is_partial: bool = False
     cause: str = ""
+    down_minutes: int = 0
+    turned_away: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -77,7 +77,10 @@ class UrlFault(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RoutedResponse:
-    """A response to a probe that has passed the router with this `mark`. `address` has the host and the path."""
+    """A response to a probe that has passed the router with this `mark`. `address` has the host and the path.
+
+    The mark is empty for a 503 without any, as a proxy's fallback router sends it.
+    """
 
     mark: str
     address: str = field(repr=False)

@@ -115,7 +115,8 @@ class _Visit:
         ) as response:
             assert isinstance(response, _Response)
             self._cookies.update_cookies(response.cookies, url)
-            if mark := response.headers.get(ROUTER_HEADER):
+            mark = response.headers.get(ROUTER_HEADER, "")
+            if mark or response.status == HTTPStatus.SERVICE_UNAVAILABLE:
                 self._routed.append(RoutedResponse(mark, f"{url.raw_host}{url.path}", response.status))
             return response
 

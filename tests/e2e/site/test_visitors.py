@@ -90,11 +90,13 @@ def fail_orders(site: Site) -> None:
 
 def restore(site: Site) -> None:
     """Around the stop, a proxy may still try the old container, and answer 502 or 504, or too late."""
+    before = turned_away(site)
     with visiting(site, "GET", "/", pause_s=0.1) as visits:
         site.laptop.skep("stack", "restore", "shop", "--yes", "--wait")
         eventually(lambda: status_of(site, "/"), 200)
     assert visits[503]
     assert not visits[404]
+    eventually(lambda: turned_away(site) - before >= max(1, visits[503] - PROBES), True, poll_s=POLL_S)
 
 
 def stop_path_and_name(site: Site) -> None:
@@ -148,6 +150,10 @@ def read_status(site: Site) -> Any:
 
 def requests(site: Site) -> dict[str, Any]:
     return {count["domain"]: count for count in read_status(site)["requests"]}
+
+
+def turned_away(site: Site) -> int:
+    return requests(site)[DOMAIN]["turnedAway"] or 0
 
 
 def domains(site: Site) -> list[Any]:

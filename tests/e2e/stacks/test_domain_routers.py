@@ -3,6 +3,7 @@
 import http.client
 import json
 import ssl
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from skep.installation.proxy_stack import proxy_stack
 from skep.model.domains import ROUTER_HEADER, router_mark
 from tests.e2e.proxied import IMAGE, ProxiedSkep
 from tests.e2e.waiting import WITHIN_S, eventually
@@ -122,6 +124,46 @@ def test_the_doctors_lines_turn_404_into_503(site: Site) -> None:
     site.deploy("blog", json.dumps({"services": {"web": service("www.shop.test")}}))
     eventually(lambda: site.get("www.shop.test"), (200, router_mark("blog_web")))
     assert json.loads(site.skep.call("doctor", "-o", "json").stdout)["suggestions"] == []
+
+
+@pytest.mark.timeout(700)
+def test_visitors_that_a_release_turns_away_are_counted(site: Site) -> None:
+    """The proxy begins with a fallback router that Traefik does not count. Mending its label restarts nothing."""
+    docker = site.skep.engine.docker
+    stock = proxy_stack("ann@shop.test").replace("- /var/run/", f"- {site.skep.engine.folder}/")
+    proxies = set()
+    for text in (stock.replace('service: "challenges"', "service: noop@internal"), stock):
+        site.deploy("proxy", text)
+        site.skep.run("wait", "stack/proxy")
+        proxies.add(docker("ps", "--quiet", "--filter=name=proxy_traefik"))
+    assert len(proxies) == 1
+
+    def hour() -> Any:
+        return json.loads(site.skep.call("status", "-o", "json").stdout)["requests"][0]
+
+    (site.folder / "ca.pem").write_text(site.root)
+    web = service("shop.test")
+    web["x-skep"] |= {"connect_to": NAME_SERVER, "ca_file": "ca.pem"}
+    site.deploy("shop", json.dumps({"services": {"web": web}}))
+    site.skep.run("wait", "stack/shop")
+    eventually(lambda: hour()["cause"], "", within_s=240, poll_s=5)
+    visits: Counter[object] = Counter()
+
+    def visit() -> object:
+        response = site.get("shop.test")
+        visits[response] += 1
+        return response
+
+    web |= {"image": site.image, "entrypoint": ["sh", "-c", f"sleep 10; {SERVE} 8080"]}
+    web["healthcheck"] = {"test": "test -e /www/index.html", "interval": "1s", "start_period": "5m"}
+    web["deploy"]["update_config"] = {"order": "stop-first"}
+    assert "visitors of shop.test get errors" in site.deploy("shop", json.dumps({"services": {"web": web}}))
+    eventually(visit, (503, None), poll_s=0.2)
+    eventually(visit, (200, router_mark("shop_web")), poll_s=0.2)
+    assert " 0 failed" not in site.skep.call("status").stdout
+    probes = 2  # they may be under way during a reading
+    eventually(lambda: hour()["turnedAway"], pytest.approx(visits[503, None], abs=probes), within_s=180, poll_s=5)
+    print(visits, site.skep.call("status").stdout)
 
 
 SERVE = "mkdir -p /www; cd /www; echo ok >index.html; httpd -f -p"

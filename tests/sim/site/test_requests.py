@@ -8,7 +8,7 @@ import pytest
 from skep.model.charts import Quantity
 from skep.model.domains import router_mark, router_name
 from skep.model.exec import STDOUT, ExecRequest, ExecResult
-from skep.model.proxy_settings import METRICS_FLAGS
+from skep.model.proxy_settings import FALLBACK_ROUTER, METRICS_FLAGS
 from skep.model.requests import RequestsView
 from skep.model.spec import Key
 from skep.model.urls import UrlCheck, UrlReply
@@ -18,17 +18,19 @@ from skep.planner.requests.reports import NO_COUNTERS
 from tests.fakes.engine import FakeEngine
 from tests.fakes.process import EchoProcess
 from tests.sim.maintenance.maintained import ANN
-from tests.sim.site.test_domains import APP, PROXY, Site, served
+from tests.sim.site.test_domains import APP, PROXY, STACKS, Site, served
 
 COUNTING_PROXY = PROXY.replace("image: web:1", f"image: web:1\n    command: {list(METRICS_FLAGS)}")
 ORDER = ("POST", 500)
 
 
 class Wget(EchoProcess):
-    def __init__(self, request: ExecRequest, counters: Counter[tuple[str, int]], code: int) -> None:
+    def __init__(self, request: ExecRequest, counters: Counter[tuple[str, int]], unrouted: int, code: int) -> None:
         super().__init__(request)
         series = f'traefik_router_requests_total{{router="{router_name("shop_web")}@swarm"'
         lines = [f'{series},code="{status}",method="{method}"}} {n}' for (method, status), n in counters.items()]
+        fallback = f'router="{FALLBACK_ROUTER}@swarm",code="503",method="GET"'
+        lines.append(f"traefik_router_requests_total{{{fallback}}} {unrouted}")
         self._pieces = [(STDOUT, "\n".join(["traefik_config_reloads_total 1", *lines]).encode())]
         self._code = code
 
@@ -45,6 +47,7 @@ class Shop:
     def __init__(self, site: Site) -> None:
         self.site = site
         self.counters: defaultdict[str, Counter[tuple[str, int]]] = defaultdict(Counter)
+        self.unrouted: Counter[str] = Counter()
         self.unreadable: list[str] = []
         self._probe = site.probes.probe
 
@@ -57,11 +60,13 @@ class Shop:
     def exec(self, container: str, request: ExecRequest) -> EchoProcess:
         if request.command != COUNTERS_COMMAND:
             return EchoProcess(request)
-        return Wget(request, self.counters[container], int(container in self.unreadable))
+        return Wget(request, self.counters[container], self.unrouted[container], int(container in self.unreadable))
 
     async def probe(self, check: UrlCheck) -> UrlReply:
         reply = await self._probe(check)
-        if reply.status and check.mark == router_mark("shop_web"):
+        if reply.status == 503 and not reply.is_marked:
+            self.unrouted[self.containers()[0]] += 1
+        elif reply.status and check.mark == router_mark("shop_web"):
             self.counters[self.containers()[0]]["GET", reply.status] += 1
         return reply
 
@@ -109,6 +114,42 @@ def test_failing_orders_are_one_alert_and_fail_no_release() -> None:
         charts = (await site.core.charts.view("service", "shop_web")).charts
         sums = {chart.quantity: sum(filter(None, chart.values)) for chart in charts}
         assert (sums[Quantity.REQUESTS], sums[Quantity.FAILURES], charts[-1].values[0]) == (24, 18, None)
+
+    counted(body)
+
+
+def test_requests_without_a_router_count_only_during_downtime() -> None:
+    async def body(shop: Shop, site: Site) -> None:
+        proxy = shop.containers()[0]
+        shop.unrouted[proxy] += 1000
+        await shop.visit(1)
+        hour = await shop.hour()
+        assert (hour.down_minutes, hour.turned_away) == (0, None)
+
+        [domain] = (one for one in site.core.urls.domains() if one.is_routed)
+        site.probes.unrouted = {one.address for one in domain.proxies}
+        site.probes.sites["https://shop.test/"] = lambda: 503
+        await site.core.urls.probe(["shop_web"])
+        assert shop.unrouted[proxy] > 1000, "skep's probes"
+        assert (await shop.hour()).down_minutes == 1
+        shop.unrouted[proxy] += 55
+        site.probes.unrouted = set()
+        site.probes.sites["https://shop.test/"] = lambda: 200
+        await shop.visit(2)
+        assert ((await shop.hour()).turned_away, shop.alerts()) == (55, [])
+
+    counted(body)
+
+
+def test_a_gap_that_no_probe_meets_is_downtime() -> None:
+    async def body(shop: Shop, site: Site) -> None:
+        site.probes.sites["https://shop.test/"] = lambda: 200
+        assert not (await shop.hour()).down_minutes
+        at_once = APP.replace("replicas: 2", "replicas: 2, update_config: {order: stop-first, parallelism: 0}")
+        changed = at_once.replace("interval: 1s", "interval: 5s")
+        await site.deploy("shop", changed.replace("SETTINGS", STACKS["shop"]))
+        await shop.visit(1)
+        assert (await shop.hour()).down_minutes
 
     counted(body)
 

@@ -52,6 +52,7 @@ class UrlFeature(Feature):
         self.urls.on_probe.append(self.histories.note)
         self.urls.on_probe.append(self.requests.note_probe)
         self.urls.on_responses.append(self.requests.note_responses)
+        self.urls.on_loss.append(self.requests.note_loss)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.urls.begin()

@@ -4,7 +4,15 @@ from collections.abc import Iterator
 
 from skep.model.engine import Service
 from skep.model.json import list_at
-from skep.model.proxy_settings import FALLBACK_LABELS, METRICS_ADDRESS, METRICS_FLAGS, flag_lines, label_lines
+from skep.model.proxy_settings import (
+    FALLBACK_LABELS,
+    FALLBACK_ROUTER,
+    FALLBACK_SERVICE_LABEL,
+    METRICS_ADDRESS,
+    METRICS_FLAGS,
+    flag_lines,
+    label_lines,
+)
 from skep.model.routers import ENABLE_LABEL
 from skep.planner.requests.counters import counts_requests
 from skep.planner.urls.proxies import has_domain, proxy_services
@@ -17,7 +25,7 @@ _REQUIREMENTS = (
     f"If your own Prometheus reads it, write the address :{_PORT}, and scrape that port."
 )
 
-_UNUSED_PORT = {"traefik.http.services.no-replica.loadbalancer.server.port": "1"}
+_UNUSED_PORT = {f"traefik.http.services.{FALLBACK_ROUTER}.loadbalancer.server.port": "1"}
 """Traefik ignores all labels of a Swarm service that names no port."""
 
 
@@ -55,8 +63,9 @@ def _serves_counters(service: Service) -> bool:
 def _missing_labels(service: Service) -> dict[str, str]:
     """The labels to add. A value that the user has changed stays."""
     written = {label.lower() for label in service.labels}
-    has_port = any(label.startswith("traefik.http.services.") for label in written)
-    wanted = {ENABLE_LABEL: "true", **({} if has_port else _UNUSED_PORT), **FALLBACK_LABELS}
+    backends = [label.split(".")[3] for label in service.labels if label.lower().startswith("traefik.http.services.")]
+    wanted = {ENABLE_LABEL: "true", **({} if backends else _UNUSED_PORT), **FALLBACK_LABELS}
+    wanted[FALLBACK_SERVICE_LABEL] = min(backends, default=FALLBACK_ROUTER)
     return {label: value for label, value in wanted.items() if label.lower() not in written}
 
 

@@ -9,7 +9,7 @@ from skep.model.overview import Attention, ProblemView
 from skep.model.requests import RequestFailure, RequestsView
 from skep.model.spec import WorkloadSpec
 from skep.planner.render.stack_service import origin_of
-from skep.planner.requests.traffic import MINUTE_S, Traffic
+from skep.planner.requests.traffic import HOUR_MINUTES, MINUTE_S, Traffic
 
 RELEASE_S = 3600.0
 """A release this long before the first failure is named. On a quiet site, the first write can take that long."""
@@ -21,20 +21,24 @@ REPLACED = "a proxy has just started or stopped"
 """The causes of missing figures."""
 
 
-def requests_view(domain: str, service: str, traffic: Traffic) -> RequestsView:
-    """The last hour for users."""
+def requests_view(domain: str, service: str, traffic: Traffic, *, was_just_down: bool = False) -> RequestsView:
+    """The last hour for users. `was_just_down`: the domain has been down since the last reading."""
     cause = traffic.minutes[-1].cause if traffic.minutes else NOT_YET
     counts = [minute.counts for minute in traffic.minutes if minute.counts]
+    down = [minute for minute in traffic.minutes if minute.was_down]
+    down_minutes = min(len(down) + was_just_down, HOUR_MINUTES)
     if not counts:
-        return RequestsView(domain, service, cause=cause)
+        return RequestsView(domain, service, cause=cause, down_minutes=down_minutes)
     return RequestsView(
         domain,
         service,
         total=sum(one.total for one in counts),
         failed=sum(one.failed for one in counts),
         minutes=len(counts),
-        is_partial=any(minute.is_partial for minute in traffic.minutes if minute.counts),
+        is_partial=bool(down_minutes) or any(minute.is_partial for minute in traffic.minutes if minute.counts),
         cause=cause,
+        down_minutes=down_minutes,
+        turned_away=sum(minute.turned_away for minute in down) or None,
     )
 
 

@@ -40,8 +40,9 @@ class Minute:
     """A domain's requests until the wall time `at_s`. `counts` is None if no proxy gave any figures.
 
     cause: why the figures of a proxy are missing, or "".
-    was_down: a probe got no answer. Without a replica there is no router, and so requests go uncounted.
+    was_down: a probe got no answer, or the last replica was lost. The router and its `counts` go with that replica.
     is_outage: the failures are planned, or have a problem of their own.
+    turned_away: the requests to any name that found no router. Bots send some at all times, so no rule sees them.
     """
 
     at_s: float
@@ -49,6 +50,7 @@ class Minute:
     cause: str = ""
     was_down: bool = False
     is_outage: bool = False
+    turned_away: int = 0
 
     @property
     def is_partial(self) -> bool:
@@ -74,6 +76,12 @@ class Traffic:
     failed_writes: tuple[FailedWrites, ...] = ()
     failure: RequestFailure | None = None
     calm_minutes: int = 0
+
+
+def is_down(domain: DomainView) -> bool:
+    """Whether visitors get no answer, or one proxy turns them away. A new domain has no visitors yet."""
+    failures = (proxy.status for proxy in domain.proxies if not proxy.answers)
+    return HTTPStatus.SERVICE_UNAVAILABLE in failures or (domain.state.is_down and not domain.is_new)
 
 
 def is_outage(domain: DomainView, watch: Watch) -> bool:

@@ -978,6 +978,8 @@ export interface RequestsView {
   minutes: number;
   isPartial: boolean;
   cause: string;
+  downMinutes: number;
+  turnedAway: number | null;
 }
 
 export interface RestoreBody {

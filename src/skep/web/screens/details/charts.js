@@ -86,6 +86,7 @@ export class Charts {
             ),
         ),
       releases.length > 0 && h("p", { key: "release", class: "chart-releases" }, releaseText(releases, this.#cursor)),
+      histories.map(({ requests }) => requests && downtime(requests)),
       cause && h("p", { key: "unmeasured" }, message(`Requests are not measured now: ${cause}.`)),
       view && h("p", { key: "note", class: "dim" }, note(view, SCOPES[this.kind])),
     );
@@ -96,7 +97,8 @@ export class Charts {
     const title = [QUANTITIES[chart.quantity].label, chart.domain].filter(Boolean).join(" of ");
     const last = chart.values.length - 1;
     const peak = Math.max(...chart.values.map((value) => value ?? 0));
-    const index = Math.min(last, this.#cursor ?? chart.values.lastIndexOf(peak));
+    const uncertain = peak === 0 ? chart.partial.at(-1) : undefined; // "peak 0" would deny the uncounted failures
+    const index = Math.min(last, this.#cursor ?? uncertain ?? chart.values.lastIndexOf(peak));
     const text = `${this.#cursor === undefined ? "peak " : ""}${valueText(chart, index)} at ${minute(timeOf(index))}`;
     const slider = h("div", {
       class: "chart-plot",
@@ -132,6 +134,17 @@ export class Charts {
     this.#cursor = index;
     requestAnimationFrame(this.redraw); // A redraw that removes the focused chart must not start another one.
   }
+}
+
+/**
+ * Names the errors that the chart of failed requests lacks.
+ * @param {{domain: string, downMinutes: number, turnedAway: number | null}} hour
+ */
+function downtime({ domain, downMinutes, turnedAway }) {
+  if (!downMinutes) return null;
+  const count = turnedAway ? `${turnedAway.toLocaleString("en")}, to any name` : "an unknown number";
+  const when = `${domain} had downtime in ${downMinutes} min of the last hour.`;
+  return h("p", { key: `downtime ${domain}` }, `${when} The charts lack the requests turned away then: ${count}.`);
 }
 
 /**
@@ -218,7 +231,7 @@ function note({ charts, stepSeconds }, scope) {
     charts.some(({ quantity }) => quantity === "response") && `The slowest response in each ${step}.`,
     charts.some(({ quantity }) => quantity === "requests") && `Requests in each ${step}; failed ones got 5xx.`,
     charts.some(({ values }) => values.includes(null)) && "A gap has no sample.",
-    charts.some(({ partial }) => partial.length) && "Amber may be too low: a measurement or a probe failed.",
+    charts.some(({ partial }) => partial.length) && "Amber may be too low: a measurement failed, or a domain was down.",
     charts[0].values.length * stepSeconds < DAY_SECONDS &&
       "The charts begin again when the leader restarts or changes.",
   ];
