@@ -147,6 +147,7 @@ class TrackedProblem:
     has_lasted: it needed a user after the receiver's wait, so the receiver will hear of it.
     told: the reason that the receiver knows, or "".
     alone_s: since when it has stood alone, after the receiver heard of it as a part of another problem. Else 0.
+    changed_s: since when its reason has differed from `told`. Else 0.
     """
 
     alert: Alert
@@ -154,6 +155,7 @@ class TrackedProblem:
     has_lasted: bool = False
     told: str = ""
     alone_s: float = 0.0
+    changed_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

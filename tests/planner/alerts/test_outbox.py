@@ -26,6 +26,7 @@ def problem(name: str, reason: str = "CrashLooping", attention: Attention = Atte
 
 
 A, B = problem("a"), problem("b")
+UNPLACED = problem("a", "Unplaceable")
 DEAD = replace(problem("shop", "UrlFailing"), domains=("shop.test",))
 
 
@@ -59,9 +60,21 @@ CASES: dict[str, tuple[list[Span], list[str]]] = {
     "a resolution waits for the update": ([(0, 40, A)], ["30 a new", "330 a resolved"]),
     "a late one waits 30 s": ([(0, 500, A)], ["30 a new", "530 a resolved"]),
     "problems of one moment share a message": ([(0, EVER, A), (20, EVER, B)], ["30 a new, b new"]),
+    "a brief one joins no message": ([(0, EVER, A), (27, 32, B)], ["30 a new"]),
+    "it follows if it lasts": ([(0, EVER, A), (27, EVER, B)], ["30 a new", "330 a open, b new"]),
+    "a young part joins its lead": ([(0, EVER, A), (27, EVER, replace(B, part_of=A.id))], ["30 a new, b new"]),
+    "a young lead joins its part": ([(0, EVER, replace(A, part_of=B.id)), (27, EVER, B)], ["30 a new, b new"]),
+    "a dead domain joins any message": ([(0, EVER, A), (27, EVER, DEAD)], ["30 a new, shop new"]),
+    "a brief other reason is no news": ([(0, 500, A), (500, 505, UNPLACED)], ["30 a new", "535 a resolved"]),
+    "nor does it join a message": (
+        [(0, 500, A), (500, 505, UNPLACED), (505, EVER, A), (472, EVER, B)],
+        ["30 a new", "502 b new"],
+    ),
+    "another reason waits 30 s": ([(0, 500, A), (500, EVER, UNPLACED)], ["30 a new", "530 a new"]),
+    "a return with another reason is no resolution": ([(0, 40, A), (320, EVER, UNPLACED)], ["30 a new", "350 a new"]),
     "a later one is an update": ([(0, EVER, A), (50, EVER, B)], ["30 a new", "330 a open, b new"]),
     "another reason is an update": (
-        [(0, 50, A), (50, EVER, problem("a", "Unplaceable"))],
+        [(0, 50, A), (50, EVER, UNPLACED)],
         ["30 a new", "330 a new"],
     ),
     "a problem between two updates is told": (

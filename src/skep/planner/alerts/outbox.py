@@ -46,6 +46,9 @@ FAILURES_APART_S = 30.0
 ALONE_S = 180.0
 """A part that outlasts its lead by this long is news. Services and domains recover from their cause in less."""
 
+JOINING_SHARE = 1 / 3
+"""After this share of its wait, a problem joins a message that goes out anyway. A younger one may be a brief state."""
+
 RETRY_FIRST_S = 2.0
 RETRY_MAX_S = 60.0
 """The back-off doubles up to a minute, so a receiver that returns has its alerts within that time."""
@@ -155,14 +158,7 @@ def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> Tra
     problem = findings.problems.get(alert.id)
     now_s = findings.now_s
     if problem and problem.attention is Attention.NEEDS_YOU:
-        watched = _with_time_alone(watched, problem, now_s)
-        if alert.domains and not set(problem.domains) <= set(alert.domains):
-            watched = replace(watched, told="")  # another dead domain is news
-            alert = _alert(problem)
-        alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
-        return replace(
-            watched, alert=alert, has_lasted=watched.has_lasted or _has_passed(wait_s, watched.seen_s, now_s)
-        )
+        return _continued(watched, problem, wait_s, now_s)
     if _is_resolved(watched):
         return watched
     is_chosen = problem is not None and problem.attention is Attention.ON_PURPOSE
@@ -180,12 +176,33 @@ def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> Tra
     return replace(watched, alert=replace(alert, state=AlertState.RESOLVED, outcome=outcome))
 
 
+def _continued(watched: TrackedProblem, problem: ProblemView, wait_s: float, now_s: float) -> TrackedProblem:
+    """A watched problem that needs a user now. Its alert keeps the told reason until another one has lasted."""
+    alert = watched.alert
+    watched = _with_time_alone(watched, problem, now_s)
+    if alert.domains and not set(problem.domains) <= set(alert.domains):
+        watched = replace(watched, told="")  # another dead domain is news
+        alert = _alert(problem)
+    watched = _with_time_changed(watched, problem, now_s)
+    if watched.changed_s and not _has_passed(wait_s, watched.changed_s, now_s):
+        return replace(watched, alert=replace(alert, state=AlertState.NEW, ended_s=0.0, outcome=""))
+    alert = _alert(problem) if alert.ended_s or alert.reason != problem.reason else alert
+    return replace(watched, alert=alert, has_lasted=watched.has_lasted or _has_passed(wait_s, watched.seen_s, now_s))
+
+
 def _with_time_alone(watched: TrackedProblem, problem: ProblemView, now_s: float) -> TrackedProblem:
     """Follow a part that has left its group. It counts as untold after ALONE_S, because no text has had its advice."""
     if problem.part_of or not (watched.alert.part_of or watched.alone_s):
         return replace(watched, alone_s=0.0)
     watched = replace(watched, alone_s=watched.alone_s or now_s)
     return replace(watched, told="") if _has_passed(ALONE_S, watched.alone_s, now_s) else watched
+
+
+def _with_time_changed(watched: TrackedProblem, problem: ProblemView, now_s: float) -> TrackedProblem:
+    """Follow a told problem that has another reason now. Like a new problem, that reason must last to be news."""
+    if watched.told in ("", problem.reason):
+        return replace(watched, changed_s=0.0)
+    return replace(watched, changed_s=watched.changed_s or now_s)
 
 
 def collect(outbox: Outbox, events: Sequence[Notice], deploying: Sequence[str]) -> Outbox:
@@ -257,6 +274,20 @@ def _is_urgent(outbox: Outbox, receiver: Receiver, needing: Mapping[str, Problem
     return any(entry.alert.domains or not is_alerted for entry in new)
 
 
+def _settled(
+    outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], now_s: float
+) -> dict[str, ProblemView]:
+    """The problems that are old enough for a message, all dead domains, and the other problems of their causes."""
+    causes = set()
+    for entry in outbox.watched:
+        problem = needing.get(entry.alert.id)
+        if problem is None or problem.reason != entry.alert.reason:
+            continue
+        if entry.has_lasted or problem.domains or _has_passed(JOINING_SHARE * receiver.wait_s, entry.seen_s, now_s):
+            causes.add(problem.part_of or problem.id)
+    return {id: problem for id, problem in needing.items() if (problem.part_of or id) in causes}
+
+
 def _with_problems(
     outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], message: Message, *, resolves: bool
 ) -> Outbox:
@@ -267,8 +298,9 @@ def _with_problems(
     """
     alerts = []
     watched = []
+    settled = _settled(outbox, receiver, needing, message.at_s)
     for entry in outbox.watched:
-        if problem := needing.get(entry.alert.id):
+        if problem := settled.get(entry.alert.id):
             state = AlertState.OPEN if entry.told == problem.reason and not entry.alone_s else AlertState.NEW
             alerts.append(replace(_alert(problem), state=state, effects=_effects(problem)))
             watched.append(TrackedProblem(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
