@@ -230,6 +230,22 @@ def test_a_silent_host_needs_the_user_and_is_never_replaced(dead: str) -> None:
     on_hosts(body)
 
 
+def test_a_booting_host_needs_no_user_for_its_failed_logins() -> None:
+    async def body(site: Site) -> None:
+        await five(site)
+        site.switch(E, on=False)
+        await site.sim.clock.sleep(100)
+        site.hosts[E].login_error = "Connection refused"
+        site.switch(E, on=True)
+        await site.sim.clock.sleep(40)
+        assert await problems(site) == [("LoginFailed", Attention.UNDER_WAY, f"{E}: Connection refused")]
+        site.hosts[E].login_error = ""
+        await site.sim.clock.sleep(15)
+        assert await problems(site) == []
+
+    on_hosts(body)
+
+
 def test_an_election_puts_no_healthy_host_down() -> None:
     async def body(site: Site) -> None:
         await five(site)

@@ -286,7 +286,7 @@ SIDE_RULES = {
         "`docker node demote` on a manager.",
     ),
     "LoginFailed": Rule(
-        AT_ONCE,
+        RETRYING_S,  # the node of a booting host can be healthy before a login works
         "skep cannot log in to a host",
         "Fix the error. Its containers run on, but skep cannot open a shell in them or manage the Swarm through it.",
         next="skep keeps trying",

@@ -29,6 +29,7 @@ def task(state: str, error: str = "", ago_s: float = 5.0) -> Task:
 ENDED, REJECTED = task("failed", EXIT), task("rejected", NO_IMAGE)
 PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
 PORT_TAKEN = task("pending", "no suitable node (host-mode port already in use on 1 node)")
+STOPPING = replace(RUNS, desired_state="shutdown")
 LASTED, MOVING = task("shutdown"), replace(COMING, created_s=60)
 
 
@@ -38,6 +39,9 @@ LASTED, MOVING = task("shutdown"), replace(COMING, created_s=60)
         ("all is well", [[RUNS]], None, ""),
         ("the old task still has its port", [[replace(PORT_TAKEN, desired_state="ready")]], None, ""),
         ("another task keeps its port", [[PORT_TAKEN]], N.UNPLACEABLE, PORT_TAKEN.error),
+        ("its node has just returned", [[STOPPING, PORT_TAKEN]], None, ""),
+        ("the old task has ended", [[LASTED, PORT_TAKEN]], N.UNPLACEABLE, PORT_TAKEN.error),
+        ("the other nodes are full", [[STOPPING, replace(PORT_TAKEN, node_id="")]], N.UNPLACEABLE, PORT_TAKEN.error),
         ("one ended, which is an accident", [[ENDED, RUNS]], None, EXIT),
         ("it ends again and again", [[ENDED, ENDED, COMING]], N.CRASH_LOOPING, EXIT),
         ("and lives for a moment", [[ENDED, ENDED, RUNS]], N.CRASH_LOOPING, EXIT),

@@ -110,9 +110,7 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
     """The error of one replica. Ages are absolute values, because clocks can differ in either direction."""
     last = tasks[-1]
     failed = [t for t in tasks if t.state in FAILED and abs(wall_s - t.since_s) < window_s]
-    # In an update, Swarm holds the new task at "ready" until the old one has stopped and released its port.
-    awaits_port = last.desired_state == "ready" and blames_host_port(last.error)
-    if last.state == "pending" and last.error and not awaits_port:
+    if last.state == "pending" and last.error and not _awaits_own_port(tasks):
         return Trouble(NoteKind.UNPLACEABLE, last.error)
     if not failed or _has_outlived(last, failed[-1], wall_s):
         return Trouble(None, "")
@@ -126,6 +124,17 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
     if crash.state == "rejected" or is_failed_start(crash.error):
         return Trouble(NoteKind.CRASH_LOOPING, f"container cannot be started: {crash.error}", cause=Cause.NOT_STARTED)
     return Trouble(NoteKind.CRASH_LOOPING, crash.error, cause=Cause.OUT_OF_MEMORY if crash.oom_killed else None)
+
+
+def _awaits_own_port(tasks: Sequence[Task]) -> bool:
+    """Whether a replica's last task waits for a host port that its predecessor is about to release.
+
+    In an update, Swarm holds the new task at "ready" until the old one has stopped. A node that returns gets its
+    global tasks before it has reported the end of the old ones.
+    """
+    last = tasks[-1]
+    has_predecessor = any(_is_stopping(task) and task.node_id == last.node_id for task in tasks)
+    return blames_host_port(last.error) and (last.desired_state == "ready" or has_predecessor)
 
 
 def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:
