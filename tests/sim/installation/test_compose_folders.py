@@ -84,3 +84,14 @@ def test_the_first_plan_and_later_ones_list_the_ports_once(laptop: Laptop) -> No
         assert plan.count("Note: ports open to everybody who can reach the hosts: 222 of shop_web") == 1
         [left_out] = (line.strip() for line in plan.splitlines() if "ports left out" in line)
         assert left_out.startswith("Note: ")
+
+
+def test_only_a_plan_that_sets_ports_repeats_the_left_out_ones(laptop: Laptop) -> None:
+    web = {**WEB, "ports": ["222:22", "127.0.0.1:81:80"]}
+    laptop.write("shop", web=web, top=KEY)
+    laptop.install()
+    laptop.write("shop", web={**web, "environment": ["A=1"]}, top=KEY)
+    assert "ports open to everybody" in laptop.plan()
+    assert "ports left out" not in laptop.plan()
+    laptop.write("shop", web={**web, "ports": ["127.0.0.1:222:22"]}, top=KEY)
+    assert "ports left out" in laptop.plan()

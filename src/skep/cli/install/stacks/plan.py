@@ -170,6 +170,9 @@ def _planned(
         entry = replace(entry, action=action, is_ordinary=False)
         plan = replace(plan, remarks=_without_notes(plan.remarks))
         remarks = _without_notes(remarks)
+    if not plan.sets_ports:
+        left_out_ports = as_notes(map(str, stack.stack.notes))
+        remarks = [remark for remark in remarks if remark not in left_out_ports]
     untold = (line for line in _lines(remarks) if line not in plan.lines())
     return replace(entry, effects=plan, details=[*_limits(stack, plan, server.options), *untold])
 

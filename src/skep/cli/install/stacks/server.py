@@ -87,6 +87,7 @@ class DeployEffects:
     new_builds: the services in which a build of this command replaces another.
     other_rows: the `rows` without those images, and without the services that have nothing else to show.
     failed_before: the services that get an image whose last release has failed.
+    sets_ports: it creates or adopts a service, or changes the ports of one.
     has_old_defaults: an older server has made the plan, without the stack's new defaults.
     """
 
@@ -100,6 +101,7 @@ class DeployEffects:
     new_builds: frozenset[str]
     other_rows: Sequence[str]
     backs_up: bool
+    sets_ports: bool
     has_old_defaults: bool = False
 
     @property
@@ -308,6 +310,7 @@ def _effects(result: View, builds: Sequence[ServiceBuild], *, are_built: bool) -
         new_builds=frozenset(new_builds),
         other_rows=rows if plan["unreachable"] else other_rows,
         backs_up=plan.get("backsUp", False),
+        sets_ports=plan["unreachable"] or any(map(_sets_ports, services)),
     )
 
 
@@ -349,3 +352,8 @@ def _is_changed(service: View) -> bool:
 def _has_new_image(service: View) -> bool:
     """Whether a service's plan has another image. A completed job that runs again is `created`."""
     return service["change"] == "created" or any(field.get("fileKey") == "image" for field in service["fields"])
+
+
+def _sets_ports(service: View) -> bool:
+    is_new = service["change"] in ("created", "adopted")
+    return is_new or any(field.get("fileKey") == "ports" for field in service["fields"])
