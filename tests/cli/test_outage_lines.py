@@ -30,3 +30,8 @@ def test_a_short_outage_does_not_hide_the_longest_of_the_day() -> None:
 def test_an_ongoing_outage_is_not_hidden_by_a_later_one() -> None:
     found = lines(shop=(Outage(100, 9000, "HTTP 502", is_ongoing=True),), blog=(Outage(500, 600, "HTTP 502"),))
     assert found[0].startswith("  Current outage: shop,")
+
+
+def test_an_outage_is_rounded_up_unless_its_length_is_a_lower_bound() -> None:
+    assert " for 2 min: " in lines(shop=(Outage(100, 218, "HTTP 502"),))[0]
+    assert " for at least 1 min: " in lines(shop=(Outage(100, 218, "HTTP 502", may_be_longer=True),))[0]

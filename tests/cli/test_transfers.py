@@ -80,7 +80,7 @@ def test_a_wait_shows_few_lines_and_outlasts_a_change_of_leader(shell: Shell, fr
         "- a step",
         "Note: a note",
         "Volume shop_data is moved from node worker-1 to node worker-2.",
-        "The outage of shop_db lasted 4.2s.",
+        "The move kept shop_db down for 4.2s.",
         "The old copy stays on node worker-1, unless a group removes it. To delete it, run: "
         "skep volume rm shop_data --node worker-1 --yes",
     ]

@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Any
 
 from skep.cli.output import INDENT, display_width, moment, plain
-from skep.model.durations import age_text
+from skep.model.durations import age_limit_text, age_text
 
 View = Mapping[str, Any]
 
@@ -272,8 +272,9 @@ def _with_domains(outage: View, histories: Sequence[View]) -> View:
 def _outage_line(label: str, outage: View) -> str:
     names = outage["domains"]
     more = f" and {len(names) - OUTAGE_NAMES_MAX} more" if len(names) > OUTAGE_NAMES_MAX else ""
-    bound = "at least " if outage["mayBeLonger"] else ""
-    when = f"from {moment(outage['startSeconds'])} for {bound}{age_text(_length_s(outage))}"
+    length_s = _length_s(outage)
+    length = f"at least {age_text(length_s)}" if outage["mayBeLonger"] else age_limit_text(length_s)
+    when = f"from {moment(outage['startSeconds'])} for {length}"
     return INDENT + plain(f"{label}: {', '.join(names[:OUTAGE_NAMES_MAX])}{more}, {when}: {outage['reason']}")
 
 

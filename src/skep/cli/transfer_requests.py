@@ -161,7 +161,7 @@ class TransferRequests(ABC):
             yield from dead
         elif ended["services"] and ended["outageSeconds"]:
             outage = duration_text(round(ended["outageSeconds"], 1))
-            yield f"The outage of {', '.join(ended['services'])} lasted {outage}."
+            yield f"The {ended['kind']} kept {', '.join(ended['services'])} down for {outage}."
         if freeze := freeze_text(ended):
             yield f"The writers were {freeze}."
         yield from self.next_steps(ended)

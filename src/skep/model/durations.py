@@ -37,7 +37,7 @@ def age_text(seconds: float) -> str:
 
 
 def age_limit_text(seconds: float) -> str:
-    """Write an age like `age_text`, but rounded up, so that a backup never looks newer than it is."""
+    """Write an age like `age_text`, but rounded up, so that no backup looks newer and no outage shorter."""
     unit, size_s = _age_unit(seconds)
     return f"{max(0, math.ceil(seconds / size_s))} {unit}"
 
