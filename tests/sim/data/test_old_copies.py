@@ -43,7 +43,8 @@ async def test_a_returned_copy_is_named_until_saved_and_is_no_backup(shop):
         await shop.start(BACKUP, node=new.id)
     await bring_back(shop, old)
     await shop.restart()
-    assert f"`skep volume backup {VOLUME} --node {old.id} --wait`" in (await shop.problems(5))[UNSAVED].advice
+    advice = (await shop.problems(5))[UNSAVED].advice
+    assert f"`skep volume backup {VOLUME} --node {old.id} --wait`, which then prints how to read its rows" in advice
     before = await view(shop)
     tasks = shop.tasks()
 

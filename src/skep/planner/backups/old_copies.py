@@ -128,9 +128,10 @@ def copy_problems(cluster: str, volume: str, copies: Iterable[OldCopy], nodes: S
 def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemView:
     subject = full_name(cluster, volume)
     save = f"skep volume backup {volume} --node {node.name} --wait"
-    advice = f"Save it with `{save}`, or delete it with `skep volume rm {volume} --node {node.name} --yes`."
+    saving = f"`{save}`, which then prints how to read its rows or files beside the live ones"
+    advice = f"Save it with {saving}. Or delete it with `skep volume rm {volume} --node {node.name} --yes`."
     if node.state == "down":
-        advice = f"If the node returns, save it with `{save}`. This problem also ends if the node leaves the Swarm."
+        advice = f"If the node returns, save it with {saving}. This problem also ends if the node leaves the Swarm."
     return ProblemView(
         id=f"{VOLUME}/{subject}/Copy/{node.id}",
         attention=Attention.NEEDS_YOU,
