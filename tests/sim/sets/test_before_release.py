@@ -222,6 +222,7 @@ async def test_the_set_from_before_a_failed_release_outlasts_its_fixes(app: Appl
     await app.settle()
     assert backups(app) == [backup]
     assert f"`skep stack restore shop --at {backup.set_id} --wait`" in await stated(app, "DataNotRolledBack")
+    assert "docs/data.md#get-one-table-back" in await stated(app, "DataNotRolledBack")
     await app.do(BACKUP)
     assert not await stated(app, "DataNotRolledBack")
 

@@ -393,7 +393,8 @@ class StackTransferPlanner:
         ):
             raise RefusedError(paused)
         sources = other_stacks.source_notes(backup) if request.source_stack else ()
-        notes = [*warnings, *sources, *plans.restore_notes(stored, stack), *space_notes]
+        late_writes = plans.late_write_notes(stored, observed, volumes_plan.view.stops)
+        notes = [*warnings, *sources, *late_writes, *plans.restore_notes(stored, stack), *space_notes]
         return stored, plans.plan_view(stored, volumes_plan.view, as_notes(notes))
 
     async def _check_versions(

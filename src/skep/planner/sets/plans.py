@@ -362,6 +362,20 @@ def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[
     yield "the restore changes no image and runs no job, such as a migration"
 
 
+def late_write_notes(stored: StoredStackTransfer, observed: StackObservation, stops: Sequence[str]) -> Iterator[str]:
+    """Say that a restore replaces the writes from before its stop of `stops`, unless all its data is on dead nodes."""
+    stack = observed.stack
+    homes = (observed.data.node(item.home_id) for item in stored.items_by_volume.values())
+    is_writable = any(home and home.state != "down" for home in homes)
+    services = " ".join(name for name, spec in stack.services.items() if spec.name in stops)
+    if services and is_writable and not stored.is_rebuild:
+        yield (
+            "the services run on while the restore prepares, which can take minutes, and it replaces these writes too. "
+            f"To accept none, first run `skep stack stop {stack.name} {services} --wait`. "
+            f"After the restore, run `skep stack start {stack.name} {services} --wait`"
+        )
+
+
 def require_newest(found: Listing, chosen: BackupSet, last: StackTransfer | None) -> None:
     """Raise RefusedError if a newer set than `chosen` is broken or gone: a drill that passed would hide that.
 

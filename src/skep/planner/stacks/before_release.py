@@ -198,7 +198,8 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
             return (
                 f"the data was not rolled back. To return to {backup} from before generation {revision.generation}, "
                 f"and lose all changes since {time_text(deploy.set_s)}, run "
-                f"`{suggest.restore_stack(stack, services, at=deploy.set_id, repository=source, wait=True)}`{rest}"
+                f"`{suggest.restore_stack(stack, services, at=deploy.set_id, repository=source, wait=True)}`{rest}. "
+                "To keep those changes and get single tables or rows back, see docs/data.md#get-one-table-back"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""
 
