@@ -1,10 +1,14 @@
 """`skep run` and `skep job` against a real controller on a simulated Engine, which has no logs."""
 
+import io
 import json
 from collections.abc import Iterator
+from unittest.mock import AsyncMock
 
 import pytest
 
+from skep.controller.runs.copies import JobBuilder
+from skep.model.remarks import Remark
 from tests.api.running import running
 from tests.api.whole import WholeFront
 from tests.cli.shell import Shell, run_skep
@@ -62,6 +66,18 @@ def test_the_wait_for_a_stop_includes_active_runs(shell: Shell) -> None:
     assert (code, f"skep: run {name} has not ended" in err) == (1, True)
     skep(shell, "job cancel", "web")
     assert skep(shell, "workload stop", "web", "--wait")[0] == 0
+
+
+def test_a_job_with_a_warning_needs_consent_on_a_terminal(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(JobBuilder, "_rollback_warnings", AsyncMock(return_value=[Remark.warning("rolled back")]))
+    with monkeypatch.context() as terminal:
+        terminal.setattr("skep.cli.commands.runs.can_ask", lambda _: True)
+        terminal.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"n\n")))
+        assert skep(shell, "job run", "web")[0] == 1
+    assert skep(shell, "job history", "web")[1] == "web has no runs.\n"
+    code, _, err = skep(shell, "job run", "web")
+    assert code == 0
+    assert "warning: rolled back" in err
 
 
 def test_a_job_is_started_once_and_cancelled(shell: Shell) -> None:

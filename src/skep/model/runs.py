@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from skep.model.engine import Container, Node, Task
 from skep.model.json import JsonObject
+from skep.model.remarks import Remarked
 
 TIMEOUT_S = 6 * 3600.0
 """The default deadline of a run. A user's command has it also if the workload has another."""
@@ -129,7 +130,7 @@ class RunHistory:
 
 
 @dataclass(frozen=True, slots=True)
-class RunPlanView:
+class RunPlanView(Remarked):
     """The plan of a run: the image, settings and data that it would use.
 
     `variables` are names without values. `node` is set if a volume or an engine decides it.
@@ -149,7 +150,6 @@ class RunPlanView:
     configs: tuple[str, ...] = ()
     networks: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
-    notes: tuple[str, ...] = ()
     refusal: str = ""
     needs_sharing: bool = False
 

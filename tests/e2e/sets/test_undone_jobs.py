@@ -35,14 +35,14 @@ def test_the_same_release_migrates_the_restored_data_again(swarm: Swarm) -> None
 
     told = skep.run("stack", "rollback", "shop", *WAIT)
     [command] = re.findall("the data was not rolled back.*`skep (.*?)`", told)
-    assert "skep job run shop_plain" in skep.run(*command.split(), "--yes", *WAIT)
+    assert "shop_plain. Do not run it" in skep.run(*command.split(), "--yes", *WAIT)
     assert swarm.sql("shop", "select * from orders").strip() == "1"
     status = skep.run("status")
-    assert all(f"skep job run shop_{name}" in status for name in JOBS), status
+    assert all(f"shop_{name}. Do not run it" in status for name in JOBS), status
 
     assert stack.deploy().count("a restore has undone it") == len(JOBS)
     assert swarm.exec("shop_web", "cat", "/tmp/at-start").strip() == "1|2|2"
-    assert "skep job run" not in skep.run("status")
+    assert "lacks the last run" not in skep.run("status")
     ran = stack.tasks()
     stack.services["web"]["deploy"]["labels"] = {"next": "release"}
     stack.deploy()

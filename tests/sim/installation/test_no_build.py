@@ -194,10 +194,11 @@ def test_a_migration_that_a_restore_has_undone_waits_for_its_release(shop: Shop)
     )
     records = shop.laptop.project.core.sets.records
     shop.laptop.run(records.change("shop", lambda document: replace(document, job_marks=(mark,))))
-    assert "skep job run shop_migrate" in str(shop.laptop.get("/v1/stacks/shop"))
+    assert "shop_migrate. Do not run it" in str(shop.laptop.get("/v1/stacks/shop"))
     shop.services["web"]["user"] = "1"
     shop.set("first")
     assert "shop_migrate  unchanged" in shop.no_build()
+    assert "shop_migrate. Do not run it" in str(shop.laptop.get("/v1/stacks/shop"))
     assert shop.migrations() == migrations
     shop.release("two")
     assert shop.migrations() != migrations

@@ -55,7 +55,7 @@ def abandon_release(admin: Admin, *, had_job: bool) -> SimRepository:
     assert transfer(admin).is_complete
     assert running_tag(admin, "shop_worker") == "v2"
     [problem] = admin.run(admin.site.core.status.problems())
-    assert "`skep job run shop_worker --wait`" in problem.error
+    assert "shop_worker. Do not run it" in problem.error
     repository = replace(copy.deepcopy(admin.restic.repository), locks=[])
     retag(repository.snapshots, len(repository.snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}lost")
     return repository

@@ -3,6 +3,7 @@
 The simulated Swarm has no job modes. `tests/e2e/sets/test_undone_jobs.py` covers them.
 """
 
+import re
 from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
@@ -17,13 +18,14 @@ from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import ApplyOptions
 from skep.planner.backups.restic_tags import SEAL_TAG
 from skep.planner.releases.changes import Reach, data_obstacle
-from tests.sim.sets.application import BACKUP, RESTORE, Application, with_application
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_before_release import ANN, image, stated
 from tests.sim.stack_files import SHOP, request
 
 pytestmark = pytest.mark.slow
 
 JOB = "shop_migrate"
+DO_NOT_RUN = f"{JOB}. Do not run it"
 ONCE = {"restart_policy": {"condition": "none"}}
 KINDS = {
     "once": ONCE,
@@ -86,7 +88,7 @@ async def rolled_back(app: Application, deploy: dict[str, Any] = ONCE) -> StackT
 
 
 async def is_marked(app: Application) -> bool:
-    return f"`skep job run {JOB} --wait`" in await stated(app, "JobsUndone")
+    return f"lacks the last run of {JOB}" in await stated(app, "JobsUndone")
 
 
 async def assert_runs_once(app: Application, earlier: set[str]) -> None:
@@ -110,6 +112,94 @@ async def undo(app: Application, restored: StackTransfer) -> None:
     await app.settle()
 
 
+# --- The job of a release that was rolled back
+
+
+@pytest.mark.guard
+@with_application
+async def test_no_advice_runs_the_job_of_a_rolled_back_release(app: Application) -> None:
+    backup = await rolled_back(app)
+    plan = await app.plan(RESTORE, set_id=backup.set_id)
+    await restore(app, backup)
+    for told in (str(plan.notes), await stated(app, "JobsUndone")):
+        assert DO_NOT_RUN in told
+        assert "skep job run" not in told
+    [warning] = (await app.core.runs.plan(RunRequest(JOB, "ann"))).remarks
+    assert warning.severity == "warning"
+    assert "was rolled back" in warning.text
+    assert "runs again with the image of a release that was rolled back" in str((await app.send()).notes)
+
+
+@pytest.mark.parametrize("change", [{}, {"command": ["drop"]}], ids=["none", "command"])
+def test_a_rollback_after_the_restore_warns_only_of_a_changed_job(change: dict[str, Any]) -> None:
+    async def body(app: Application) -> None:
+        backup = await opened(app)
+        await release(app, 2)
+        app.web["environment"] = {"NEXT": "release"}
+        app.file["services"]["migrate"] |= change
+        await app.send()
+        if change:
+            await end_job(app)
+        await app.settle()
+        await restore(app, backup)
+        plan = await app.core.commands.rollback(SHOP, None, ANN)
+        await app.settle()
+        for told in (str(plan), await stated(app, "JobsUndone")):
+            assert (DO_NOT_RUN in told) == bool(change)
+            assert (f"skep job run {JOB}" in told) != bool(change)
+
+    with_application(body)()
+
+
+@pytest.mark.parametrize("code", [0, 1])
+def test_no_restart_start_or_move_runs_a_rolled_back_job(code: int) -> None:
+    async def body(app: Application) -> None:
+        backup = await opened(app)
+        app.file["services"]["migrate"] |= {"image": "web:2", "volumes": ["uploads:/up"]}
+        await app.send()
+        await end_job(app, code)
+        await app.sim.clock.sleep(60)
+        await app.core.commands.rollback(SHOP, None, ANN)
+        await app.sim.clock.sleep(60)
+        ran = tasks(app)
+        await app.start(RESTORE, set_id=backup.set_id, force=True)
+        assert (await app.result()).state == "succeeded"
+        await app.restart()
+        await app.sim.clock.sleep(60)
+        assert tasks(app) <= ran
+        for verb in ("restart", "stop", "start"):
+            await app.core.lifecycle.carry_out(verb, SHOP, (), ANN)
+            await app.sim.clock.sleep(90)
+            assert tasks(app) <= ran, verb
+        await app.core.transfers.start(TransferRequest(TransferKind.MOVE, UPLOADS, "ann", node=app.home(DATA).id))
+        await app.sim.clock.sleep(200)
+        assert app.home(UPLOADS) is app.home(DATA)
+        assert tasks(app) <= ran
+        assert DO_NOT_RUN in await stated(app, "JobsUndone")
+
+    with_application(body)()
+
+
+@pytest.mark.guard
+@with_application
+async def test_the_advised_stop_keeps_writes_out_of_a_restore(app: Application) -> None:
+    backup = await rolled_back(app)
+    notes = str((await app.plan(RESTORE, set_id=backup.set_id)).notes)
+    services = dict(re.findall("`skep stack (stop|start) shop (.*?) --wait`", notes))
+    ran = tasks(app)
+    await app.core.lifecycle.carry_out("stop", SHOP, services["stop"].split(), ANN)
+    await app.settle()
+    written = len(app.rows)
+    assert "skep stack stop" not in str((await app.plan(RESTORE, set_id=backup.set_id)).notes)
+    await restore(app, backup)
+    assert len(app.rows) == written
+    await app.core.lifecycle.carry_out("start", SHOP, services["start"].split(), ANN)
+    await app.settle()
+    assert app.rows[written:]
+    assert [*app.content(DATA).rows] == [*app.sealed()[0][DATA].rows, *app.rows[written:]]
+    assert tasks(app) == ran
+
+
 # --- Deploys
 
 
@@ -117,7 +207,7 @@ async def undo(app: Application, restored: StackTransfer) -> None:
 def test_the_same_release_runs_its_undone_migration_again(kind: str) -> None:
     async def body(app: Application) -> None:
         backup = await rolled_back(app, KINDS[kind])
-        assert f"skep job run {JOB}" in str((await app.plan(RESTORE, set_id=backup.set_id)).notes)
+        assert DO_NOT_RUN in str((await app.plan(RESTORE, set_id=backup.set_id)).notes)
         await restore(app, backup, selected=("db",))
         await app.restart()
         assert await is_marked(app)

@@ -8,12 +8,14 @@ from skep.cli.api_requests import path_of, quoted
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, show_whole, tell
+from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, remarks_of, show_whole, tell
 from skep.cli.polling import poll
+from skep.cli.question import ask, can_ask
 from skep.cli.schedule_tables import jobs
 from skep.cli.tables import View
 from skep.cli.wait import check_detach
 from skep.model.durations import duration_text
+from skep.model.remarks import Severity
 
 ACTIVE = ("starting", "running")
 
@@ -110,11 +112,26 @@ def _start(
         if plan["refusal"]:
             raise CommandError(plan["refusal"])
         return None
+    if not command:
+        _confirm_warnings(client, name, body, form)
     started: View = client.post(_runs_path(name), body)
     if not waits:
         hint = f"Follow it with `skep job logs {started['workload']} {started['name']} --follow`."
         emit(started, form, lambda: [f"Started run {started['name']}. {hint}"])
     return started if waits else None
+
+
+def _confirm_warnings(client: Client, name: str, body: View, form: str) -> None:
+    """Print the warnings of a run's plan, and ask on a terminal if there are any."""
+    try:
+        plan = client.post(f"{_runs_path(name)}/plan", body)
+    except ServerRefusalError:  # a run can wait for a cluster that a plan cannot, and it reports its own refusal
+        return
+    warnings = [remark.text for remark in remarks_of(plan) if remark.severity is Severity.WARNING]
+    for warning in warnings:
+        _notify(f"warning: {warning}")
+    if warnings and can_ask(form):
+        ask()
 
 
 def _plan_lines(plan: View) -> list[str]:

@@ -1,12 +1,13 @@
 """Tells from a stack's history which builds are released, and which jobs are abandoned.
 
-A rollback leaves a kept job with the build of the release that it undoes. That job is then *abandoned*.
+A rollback leaves a kept job with the build of the release that it undoes. That job is then *abandoned*. A
+*rolled-back* job has anything of that release, such as a registry's image or a command.
 Services go by their short names.
 """
 
 from collections.abc import Sequence
 
-from skep.controller.repository.stack_history import left_generations, since_deletion, stack_of
+from skep.controller.repository.stack_history import left_generations, service_differs, since_deletion, stack_of
 from skep.model import build_record
 from skep.model.builds import is_build
 from skep.model.service_roles import is_one_shot
@@ -50,11 +51,43 @@ def abandoned_in(history: Sequence[Revision]) -> set[str]:
         return set(deploy.abandoned_jobs)
     builds = revision_builds(history[0])
     jobs = _kept_jobs(history) & builds.keys()
-    until_target = [revision for revision in history if revision.generation <= deploy.restores]
-    if not until_target or until_target[0].generation != deploy.restores:
+    if not (until_target := _until_target(history)):
         return jobs
     restored = revision_builds(until_target[0])
     return {job for job in jobs if builds[job] != restored.get(job)} | (jobs & abandoned_in(until_target))
+
+
+def rolled_back_jobs(stack: str, history: Sequence[Revision]) -> set[str]:
+    """The full names of the first revision's rolled-back jobs. No advice may tell a user to run one."""
+    return {f"{stack}_{job}" for job in _rolled_back_in(history)} if history else set()
+
+
+def _rolled_back_in(history: Sequence[Revision]) -> set[str]:
+    """Like `abandoned_in`, but any difference from the rollback's target counts, even a moved tag."""
+    deploy = deploy_of(history[0])
+    if not deploy.restores:
+        return set(deploy.abandoned_jobs)
+    jobs = _kept_jobs(history)
+    if not (until_target := _until_target(history)):
+        return jobs
+    kept = stack_of(history[0].spec).contents
+    restored = stack_of(until_target[0].spec).contents
+    changed = {job for job in jobs if service_differs(job, restored, kept)}
+    moved = {job for job in jobs if _last_pin(job, history) != _last_pin(job, until_target)}
+    return changed | moved | (jobs & _rolled_back_in(until_target))
+
+
+def _until_target(history: Sequence[Revision]) -> Sequence[Revision]:
+    """The history as it was at the target of its first revision, a rollback. Empty if it has lost that target."""
+    target = deploy_of(history[0]).restores
+    revisions = [revision for revision in history if revision.generation <= target]
+    return revisions if revisions and revisions[0].generation == target else ()
+
+
+def _last_pin(service: str, history: Sequence[Revision]) -> str:
+    """The identity of the service's image in the newest deploy that has recorded one, or ""."""
+    images = (image for revision in history for image in deploy_of(revision).images)
+    return next((image.identity for image in images if image.service == service), "")
 
 
 def _kept_jobs(history: Sequence[Revision]) -> set[str]:

@@ -8,6 +8,7 @@ from skep.controller.repository.revisions import image_change, is_automatic, rev
 from skep.model.backup_policy import StackPolicy
 from skep.model.builds import COMMIT_FIELD
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.json import JsonObject
 from skep.model.phrases import DEPLOYED_OUTSIDE
 from skep.model.spec import Kind, StackSpec
 from skep.model.stack import StackContents
@@ -121,16 +122,24 @@ def differs(revision: Revision, document: SpecDocument, images: Sequence[Service
     return not has_same_images or (_services_differ(old, new) if is_outside else old != new)
 
 
-def _services_differ(*both: StackContents) -> bool:
+def _services_differ(old: StackContents, new: StackContents) -> bool:
     """Compare the services, except for their pinned images."""
-    old, new = (
-        {item.name: with_deployed_names(item, contents).body for item in contents.services} for contents in both
-    )
-    return old.keys() != new.keys() or any(
-        item.name not in ("Image", "Placement.Platforms")
-        for name in old
-        for item in differences(old[name], new[name], {}, OLDEST_API)
-    )
+    names = {service.name for service in (*old.services, *new.services)}
+    return any(service_differs(name, old, new, ignored=("Image", "Placement.Platforms")) for name in names)
+
+
+def service_differs(name: str, old: StackContents, new: StackContents, ignored: Sequence[str] = ()) -> bool:
+    """Compare two revisions of a service by meaning, except for the `ignored` fields. True if either lacks it."""
+    before = _deployed_body(name, old)
+    after = _deployed_body(name, new)
+    if before is None or after is None:
+        return True
+    return any(field.name not in ignored for field in differences(before, after, {}, OLDEST_API))
+
+
+def _deployed_body(name: str, contents: StackContents) -> JsonObject | None:
+    service = next((service for service in contents.services if service.name == name), None)
+    return with_deployed_names(service, contents).body if service else None
 
 
 def rollback_target(document: SpecDocument, generation: int | None) -> Revision:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.observations import Observations
+from skep.controller.repository.released_builds import live_history, rolled_back_jobs
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.containers.actuator import ContainerActuator, ContainerWorkload
@@ -16,6 +17,7 @@ from skep.model.errors import NotFoundError, NotReadyError, RefusedError, Unavai
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from skep.model.paths import path_volumes
+from skep.model.remarks import Remark, as_notes
 from skep.model.runs import RUN_LABEL, Job, RunPlanView, StoredRun
 from skep.model.service_stop import without_stop
 from skep.model.spec import Key, Kind, WorkloadSpec
@@ -23,6 +25,7 @@ from skep.model.volumes import kept_volumes, local_volumes, pins_of, volumes_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL, image_of
 from skep.planner.runs.copies import container_job, kept_entrypoint, service_job
 from skep.planner.runs.history import sharing_refusal
+from skep.planner.sets.undone_jobs import ROLLED_BACK_JOB
 from skep.planner.volumes.sharing import shared_volumes
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of
@@ -119,6 +122,7 @@ class JobBuilder:
             "the command is passed to the entrypoint in the stack file": stored.command and kept_entrypoint(spec),
             f"{spec.name} is changing, so the run may get its next template": await self._is_changing(spec.name),
         }
+        warnings = () if stored.command else await self._rollback_warnings(spec)
         return RunPlanView(
             spec.name,
             cluster,
@@ -131,8 +135,15 @@ class JobBuilder:
             configs=tuple(one.source for one in spec.configs),
             networks=spec.networks,
             volumes=tuple(one.source for one in spec.mounts if one.source),
-            notes=tuple(note for note, applies in notes.items() if applies),
+            remarks=(*warnings, *as_notes(note for note, applies in notes.items() if applies)),
         )
+
+    async def _rollback_warnings(self, spec: WorkloadSpec) -> Sequence[Remark]:
+        """Warn if the workload is a job that its stack's rollback has left with the undone release."""
+        stack = await self.catalog.get(Key(Kind.STACK, spec.stack.stack)) if spec.stack else None
+        if stack and spec.name in rolled_back_jobs(stack.key.name, live_history(stack)):
+            return [Remark.warning(f"{spec.name} {ROLLED_BACK_JOB}")]
+        return ()
 
     # --- The workload
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 
 from skep.controller.loop.observations import Observations
+from skep.controller.repository.released_builds import live_history, rolled_back_jobs
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
@@ -52,7 +53,9 @@ class UndoneJobs:
         marks = (await self._reviewed(self.records.document(stack))).job_marks
         jobs = await self._jobs(stack, {mark.job for mark in marks})
         undone = (job for job in jobs if rules.undoes(backup, volumes, job, _marks_of(job, marks)))
-        return [rules.undone_note([job.name]) for job in undone]
+        document = await self.catalog.get(Key(Kind.STACK, stack))
+        rolled_back = rolled_back_jobs(stack, live_history(document) if document else ())
+        return [rules.undone_note([job.name], rolled_back) for job in undone]
 
     async def store(self, stack: str) -> None:
         """Store the stack's marks as they are now. If its document has just changed, that wakes the caller again."""

@@ -18,6 +18,7 @@ from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
 from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.released_builds import live_history, rolled_back_jobs
 from skep.controller.repository.revisions import attribution, is_automatic, paused_by, stopped_by
 from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, differs, good_releases, stack_of
@@ -376,7 +377,8 @@ class StackReconciler:
         deploy = current_deploy(document)
         reruns = () if deploy.succeeded or deploy.failed else deploy.reruns
         undone = await self._workloads.undone_jobs.of(stack)
-        return undone_note(job for job in undone if job.removeprefix(f"{stack}_") not in reruns)
+        jobs = [job for job in undone if job.removeprefix(f"{stack}_") not in reruns]
+        return undone_note(jobs, rolled_back_jobs(stack, live_history(document))) if jobs else ""
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         """Collect the planner's inputs from the stack's workloads. Calls no engine."""

@@ -40,7 +40,13 @@ from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.plan_commits import with_commits
 from skep.controller.stacks.plan_remarks import cluster_remarks, survey_remarks
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
-from skep.controller.stacks.reruns import changes_services, planned_reruns, skipped_job_warnings, with_reruns
+from skep.controller.stacks.reruns import (
+    changes_services,
+    planned_reruns,
+    rerun_warnings,
+    skipped_job_warnings,
+    with_reruns,
+)
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, recorded_build_remarks, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
@@ -351,6 +357,7 @@ class StackRequests:
         undone = await self.undone_jobs.of(spec.name)
         services = with_reruns(survey, services, undone)
         notes += abandoned_job_warnings(survey)
+        notes += rerun_warnings(survey, services, undone)
         notes += skipped_job_warnings(survey, services, undone)
         backs_up, note = await self._data_plan(survey, services, images, options) if is_new else (False, None)
         if note:

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
+from skep.controller.repository.released_builds import live_history, rolled_back_jobs
 from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
 from skep.controller.stacks.rollbacks import kept_job_warnings
 from skep.controller.stacks.survey import StackSurvey
@@ -20,6 +21,7 @@ from skep.model.state import Deploy, Revision
 from skep.model.views import ServicePlanView
 from skep.planner.sets.undone_jobs import undone_note
 from skep.planner.stacks.deploy import ServiceFacts
+from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, readable
 
 _RUNS_AGAIN = "the job runs again, because a restore has undone it"
@@ -108,7 +110,32 @@ def skipped_job_warnings(
     yield from kept_job_warnings(survey, [plan for plan in services if plan.name not in undone])
     for plan in services:
         if plan.name in undone and plan.change == "unchanged":
-            yield Remark.warning(undone_note([plan.name]))
+            yield Remark.warning(undone_note([plan.name], _rolled_back_after(survey)))
+
+
+def rerun_warnings(
+    survey: StackSurvey, services: Sequence[ServicePlanView], undone: Collection[str]
+) -> Iterator[Remark]:
+    """Warn of the reruns that repeat the work which a user has both rolled back and taken out of the data."""
+    if survey.before is None or not (reruns := planned_reruns(survey, services, undone)):
+        return
+    rolled_back = rolled_back_jobs(survey.spec.name, live_history(survey.before))
+    for plan in services:
+        has_new_image = any(field.field == "Image" for field in plan.fields)
+        if plan.name in reruns and plan.name in rolled_back and not has_new_image:
+            yield Remark.warning(
+                f"{plan.name} runs again with the image of a release that was rolled back. "
+                "If that job has damaged the data, correct it first"
+            )
+
+
+def _rolled_back_after(survey: StackSurvey) -> set[str]:
+    """The jobs that a planned rollback leaves with an undone release. Any other deploy releases its jobs."""
+    if survey.rollback is None or survey.before is None or not (history := live_history(survey.before)):
+        return set()
+    generation = survey.before.generation + 1
+    planned = replace(history[0], generation=generation, spec=to_json(survey.spec), deploy=survey.rollback)
+    return rolled_back_jobs(survey.spec.name, [planned, *history])
 
 
 # --- Deploys

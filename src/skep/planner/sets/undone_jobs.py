@@ -15,6 +15,8 @@ from skep.model.transfers import StoredTransfer, TransferItem, TransferKind
 from skep.model.undone_jobs import JobMark, ReplacedData, RestoredBackup
 from skep.planner.sets.records import KEPT
 
+ROLLED_BACK_JOB = "belongs to a release that was rolled back, and would repeat that release's changes to the data"
+
 _STARTED = frozenset({"running", "complete", "failed"})
 """The states of a task whose program has run."""
 
@@ -160,10 +162,15 @@ def undone_images(marks: Sequence[JobMark]) -> dict[str, str]:
     return {job: newest[job].image for job in sorted(newest) if newest[job].is_undone}
 
 
-def undone_note(jobs: Iterable[str]) -> str:
-    """Name the undone jobs, each with the command that runs it. Empty if there are none."""
-    return "; ".join(
-        f"the restored data lacks the last run of {job}. "
-        f"If the running release needs it, run `skep job run {job} --wait`"
-        for job in jobs
-    )
+def undone_note(jobs: Iterable[str], rolled_back: Collection[str]) -> str:
+    """Name the undone jobs, each with its advice. Empty if there are none.
+
+    A job among `rolled_back` may be the very reason for the restore, so its advice has no command.
+    """
+
+    def advice(job: str) -> str:
+        if job in rolled_back:
+            return f"Do not run it: it {ROLLED_BACK_JOB}. Correct it before you deploy the next release"
+        return f"If the running release needs it, run `skep job run {job} --wait`"
+
+    return "; ".join(f"the restored data lacks the last run of {job}. {advice(job)}" for job in jobs)

@@ -32,13 +32,15 @@ export async function proposeRun(workload, command) {
   const path = `${pathOf({ kind: "workload", name: workload })}/runs`;
   const view = /** @type {RunPlanView} */ (await send("POST", `${path}/plan`, { command }));
   const needsShell = command.some((word) => /^([|&;<>]|\$\w)/.test(word));
+  const notes = view.remarks.filter(({ severity }) => severity === "note").map(({ text }) => text);
+  const warnings = view.remarks.filter(({ severity }) => severity !== "note").map(({ text }) => `Warning: ${text}`);
   const item = { name: workload, change: "runs once", fields: [], effects: [], facts: factsOf(view, command) };
   return {
     plan: {
       ...emptyPlan(),
       items: [item],
-      cautions: view.refusal ? [view.refusal] : [],
-      notes: [...view.notes, ...(needsShell ? [NO_SHELL] : [])],
+      cautions: view.refusal ? [view.refusal, ...warnings] : warnings,
+      notes: [...notes, ...(needsShell ? [NO_SHELL] : [])],
     },
     label: command.length ? "Run the command" : `Run ${workload}`,
     hasChanges: !view.refusal || view.needsSharing,

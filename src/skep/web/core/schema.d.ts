@@ -1121,6 +1121,8 @@ export interface RunBody {
 export type RunFailure = "exited" | "not-started" | "timed-out" | "node-down" | "interrupted";
 
 export interface RunPlanView {
+  remarks: Array<Remark>;
+  notes: Array<string>;
   workload: string;
   cluster: string;
   image: string;
@@ -1132,7 +1134,6 @@ export interface RunPlanView {
   configs: Array<string>;
   networks: Array<string>;
   volumes: Array<string>;
-  notes: Array<string>;
   refusal: string;
   needsSharing: boolean;
 }
