@@ -154,10 +154,12 @@ class LocalCalls(Calls):
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         if self._kernel.timings.grace_s:
             await self._kernel.clock.sleep(self._kernel.timings.grace_s)
-        await self._act("stop container", lambda host: self._stop(host, container))
+        await self._act("stop container", lambda host: self._stop(host, container, grace_s))
 
-    def _stop(self, host: Host, container: str) -> None:
+    def _stop(self, host: Host, container: str, grace_s: int | None) -> None:
         """One that is not there, or does not run, is let be."""
+        if host.swarm and grace_s == 0:
+            host.swarm.services.kill(container)
         with suppress(NotFoundError):
             found = _found(host, container)
             if found.shown.state == "running":

@@ -7,8 +7,17 @@ from skep.model.app_jobs import OWNER_LABEL, scratch_name
 from skep.model.engine import Volume
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.sets import app_outcomes
+from skep.planner.sets.app_requests import GRACE_S
 from tests.fakes.restic import Content
-from tests.sim.sets.application import BACKUP, DATA, DRILL, Application, with_application
+from tests.sim.sets.application import (
+    BACKUP,
+    DATA,
+    DRILL,
+    RESTORE,
+    Application,
+    repository_of_a_lost_swarm,
+    with_application,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -27,6 +36,50 @@ def test_a_stall_ends(monkeypatch: pytest.MonkeyPatch, role: str, words: str) ->
 
     monkeypatch.setattr(app_outcomes, "START_S", 30)
     monkeypatch.setattr(app_outcomes, "SILENCE_S", dict.fromkeys(app_outcomes.SILENCE_S, 30))
+    with_application(test)()
+
+
+async def slow_down_the_copys_stop(app: Application, stop_s: float) -> None:
+    await app.reach("load")
+    [copy] = [service.name for service in app.swarm.services.listed() if service.name.startswith("skep-copy-")]
+    app.swarm.services.stop_times_s[copy] = stop_s
+
+
+@with_application
+async def test_a_drill_that_gives_way_kills_its_copy(app: Application) -> None:
+    app.use_recipe()
+    await app.open()
+    await app.do(BACKUP)
+    await slow_down_the_copys_stop(app, GRACE_S)
+    await app.do(DRILL)
+    assert app.leftovers() == []
+
+
+@with_application
+async def test_a_loaded_copy_keeps_its_time_to_stop(app: Application) -> None:
+    await app.open()
+    await app.do(BACKUP)
+    await app.start(RESTORE, force=True)
+    await slow_down_the_copys_stop(app, 60)
+    assert (await app.result()).state == "succeeded"
+
+
+@pytest.mark.guard
+def test_no_service_starts_on_the_files_of_a_killed_copy() -> None:
+    async def test(app: Application) -> None:
+        await app.inherit(repository)
+        await app.start(RESTORE)
+        await slow_down_the_copys_stop(app, GRACE_S)
+        await app.reach("finish")
+        await app.sim.clock.sleep(2)
+        await app.core.sets.cancel("shop", "ann")
+        assert (await app.result(within_s=50)).state == "cancelled"
+        await app.sim.clock.sleep(20)
+        assert not app.serving(DATA)
+        assert app.leftovers() == []
+        await app.do(RESTORE, force=True)
+
+    repository = repository_of_a_lost_swarm()
     with_application(test)()
 
 

@@ -23,6 +23,7 @@ from skep.controller.sets.app_jobs import HELPER, AppJobs
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.priorities import AFTER_S, JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner
+from skep.model.app_jobs import AppOrder
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, JobState, Order
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
@@ -334,7 +335,15 @@ class StackTransferDriver:
         with suppress(RefusedError):  # too late to roll the restore back; the planner then waits for its end
             await self._volume_transfers.cancel(transfer.cluster, transfer.stack, stored.owner, transfer.error)
         for step in graphs.copies_on_real_volumes(stored):
-            await self._app_jobs.stop(app_order(stored, step))
+            await self._end_copy(app_order(stored, step))
+
+    async def _end_copy(self, order: AppOrder) -> bool:
+        """Stop a copy on a real volume. Returns whether it has certainly ended.
+
+        A copy that still runs has not passed FINISH, so its files are partial, and need no clean stop.
+        """
+        await self._scratch.kill_copy(order.cluster, order.name)
+        return await self._app_jobs.stop(order)
 
     async def _clean(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """Take the next step in removing the transfer's jobs, networks and scratch volumes.
@@ -344,7 +353,7 @@ class StackTransferDriver:
         """
         for step in graphs.copies_on_real_volumes(stored):
             order = app_order(stored, step)
-            has_ended = await self._app_jobs.stop(order)
+            has_ended = await self._end_copy(order)
             may_be_created_late = work.is_doubted(order.name)
             if not has_ended or may_be_created_late:
                 return StackTransferFacts(copy_may_write=True)

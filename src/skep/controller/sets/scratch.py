@@ -8,6 +8,7 @@ Only a node's own engine can remove a volume. Where skep has no endpoint for tha
 *emptier*, deletes the volume's files instead.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +17,7 @@ from hashlib import sha256
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.actuator import service_named
-from skep.model.app_jobs import OWNER_LABEL, SCRATCH_PREFIX
+from skep.model.app_jobs import OWNER_LABEL, SCRATCH_PREFIX, AppRole
 from skep.model.engine import Node, Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import list_at
@@ -31,6 +32,9 @@ from skep.service_updates import send_update
 
 REMOVAL_S = GRACE_S + 60.0
 """How long a transfer waits for its clean-up, which includes the stop of a copy. `sweeps.py` removes the rest."""
+
+KILL_S = 10.0
+"""The longest wait for a node that is to kill a copy. It may have died, and not count as down yet."""
 
 EngineOf = Callable[[str, Node], Awaitable[Engine | None]]
 """The engine of a cluster's node, or None if it has no endpoint."""
@@ -73,6 +77,20 @@ class ScratchCleaner:
             async with self._jobs.manager(cluster) as manager:
                 if service := await service_named(manager, job):
                     await send_update(manager, service, retired(service.spec), may_rerun=True, tasks=())
+
+    async def kill_copy(self, cluster: str, name: str) -> None:
+        """End a copy whose files will not be used, without its grace period, which may be minutes.
+
+        An image's entrypoint ignores the stop signal while it creates the database, and then starts the server anyway.
+        Only the node's own engine can kill a task. If that fails, Swarm kills the copy after the grace period.
+        """
+        for part in await self._jobs.named(cluster, name).stop():
+            # The task's state does not count: Swarm may reject a sealed task while its container still runs.
+            if part.node and part.node.state != "down" and part.task and part.task.container_id:
+                with suppress(*_NODE_ERRORS, ConflictError, TimeoutError):
+                    async with asyncio.timeout(KILL_S):
+                        if engine := await self._engine_of(cluster, part.node):
+                            await engine.stop_container(part.task.container_id, grace_s=0)
 
     async def remove(self, cluster: str, owner: str, volumes: Collection[tuple[str, str]]) -> str | None:
         """Remove all that a stack transfer has made. Call this until it no longer returns None.
@@ -153,6 +171,9 @@ class ScratchCleaner:
         with suppress(ConflictError, NotFoundError):
             containers = [part for driver in drivers for part in await driver.stop()]
             if is_stopping(containers):
+                for service in services:
+                    if service.labels.get(HELPER_LABEL) == AppRole.COPY:
+                        await self.kill_copy(cluster, service.name)
                 return False
             for driver in drivers:
                 await driver.remove()
