@@ -68,7 +68,11 @@ CASES: dict[str, tuple[list[Span], list[str]]] = {
     "a brief other reason is no news": ([(0, 500, A), (500, 505, UNPLACED)], ["30 a new", "535 a resolved"]),
     "nor does it join a message": (
         [(0, 500, A), (500, 505, UNPLACED), (505, EVER, A), (472, EVER, B)],
-        ["30 a new", "502 b new"],
+        ["30 a new", "502 a open, b new"],
+    ),
+    "a resolution names a problem whose reason has just changed": (
+        [(0, 520, A), (520, EVER, UNPLACED), (0, 500, B)],
+        ["30 a new, b new", "530 a open, b resolved", "830 a new"],
     ),
     "another reason waits 30 s": ([(0, 500, A), (500, EVER, UNPLACED)], ["30 a new", "530 a new"]),
     "a return with another reason is no resolution": ([(0, 40, A), (320, EVER, UNPLACED)], ["30 a new", "350 a new"]),

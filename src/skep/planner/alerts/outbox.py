@@ -304,6 +304,9 @@ def _with_problems(
             state = AlertState.OPEN if entry.told == problem.reason and not entry.alone_s else AlertState.NEW
             alerts.append(replace(_alert(problem), state=state, effects=_effects(problem)))
             watched.append(TrackedProblem(_alert(problem), entry.seen_s, has_lasted=True, told=problem.reason))
+        elif entry.told and entry.alert.id in needing:  # its new reason is too young, but it is still open
+            alerts.append(replace(entry.alert, state=AlertState.OPEN))
+            watched.append(entry)
         elif not (resolves and _is_resolved(entry)):
             watched.append(entry)
         elif Topic.RESOLVED in receiver.on or not entry.told:
