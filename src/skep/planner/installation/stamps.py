@@ -41,7 +41,8 @@ def old_folder_refusal(own: Stamp, hosts: Sequence[HostState], ancestry: Ancestr
     if last.commit:
         yield (
             "If a pull does not help: a shallow clone needs `git fetch --unshallow`, "
-            "and the author of a rewritten commit must commit installation.json."
+            "and the author of a rewritten commit must commit installation.json. "
+            "If a force-push has replaced the commit, check that the folder has its changes, and add --overwrite."
         )
 
 
