@@ -136,7 +136,6 @@ STRINGS = {
     "A message or a help text": [
         "cli/commands/systemd_unit.py:INSTALL_FOR_SYSTEM",
         "cli/commands/systemd_unit.py:INSTALL_FOR_USER",
-        "cli/saved_copies.py:opening_lines",
         "infrakit/programs/instance_file.py:main",
         "settings/definitions.py:SETTINGS",
         "settings/definitions.py:documentation",
