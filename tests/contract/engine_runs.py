@@ -47,6 +47,17 @@ async def a_sealed_job_stops_and_keeps_its_task(bed: Bed) -> None:
     await bed.manager.remove_service(job)
 
 
+async def a_sealed_job_reports_its_stop_despite_a_node_update(bed: Bed) -> None:
+    job, task = await _job(bed, "exec sleep 3600", "running")
+    [node] = await bed.manager.nodes({"id": [task.node_id]})
+    await _seal(bed, job)
+    await bed.manager.update_node(node.id, node.version, labels={**node.labels, job: "1"})
+    assert (await _task(bed, job, "shutdown")).id == task.id
+    [changed] = await bed.manager.nodes({"id": [node.id]})
+    await bed.manager.update_node(node.id, changed.version, labels=node.labels)
+    await bed.manager.remove_service(job)
+
+
 async def a_sealed_job_keeps_its_exit_code_and_frees_its_secret(bed: Bed) -> None:
     secret = name()
     used = {"SecretName": secret, "File": {"Name": "s", "UID": "0", "GID": "0", "Mode": 0o400}}
@@ -80,6 +91,7 @@ async def a_sealed_job_shows_an_update_that_is_no_release(bed: Bed) -> None:
 
 CHECKS: list[Check] = [
     a_sealed_job_stops_and_keeps_its_task,
+    a_sealed_job_reports_its_stop_despite_a_node_update,
     a_sealed_job_keeps_its_exit_code_and_frees_its_secret,
     a_sealed_job_shows_an_update_that_is_no_release,
 ]

@@ -404,7 +404,7 @@ class Orchestrator:
         waiting = [task for task in service.tasks if task.wanted and task.state == "pending"]
         if not waiting:
             return
-        nodes = self._nodes(service)
+        nodes = self._nodes(service) if _runs_on_linux(service) else []
         mine = Counter(task.node_id for task in service.tasks if task.wanted)
         every = Counter(task.node_id for other in self._services.values() for task in other.tasks if task.wanted)
         for task in waiting:
@@ -601,3 +601,9 @@ def _runs(task: SimTask) -> bool:
 def _may_run(service: SimService, node: "SimNode") -> bool:
     placement = service.spec["TaskTemplate"].get("Placement") or {}
     return all(meets(node, one) for one in placement.get("Constraints") or [])
+
+
+def _runs_on_linux(service: SimService) -> bool:
+    """Only the scheduler checks platforms."""
+    platforms = (service.spec["TaskTemplate"].get("Placement") or {}).get("Platforms")
+    return not platforms or any(platform.get("OS", "") in ("", "linux") for platform in platforms)

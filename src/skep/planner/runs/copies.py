@@ -88,7 +88,8 @@ def restarted(job: JsonObject) -> JsonObject:
 
 # --- Jobs that have ended
 
-_NOWHERE = "node.id==run-has-ended"
+_NO_NODE = "node.id==run-has-ended"
+_NO_PLATFORM: JsonObject = {"OS": "run-has-ended"}
 
 
 def sealed(job: JsonObject) -> JsonObject:
@@ -103,7 +104,7 @@ def sealed(job: JsonObject) -> JsonObject:
         "Mode": job["Mode"],
         "TaskTemplate": {
             "ContainerSpec": container,
-            "Placement": {"Constraints": [_NOWHERE]},
+            "Placement": _nowhere(job),
             "RestartPolicy": {"Condition": "none"},
         },
         "UpdateConfig": {"Parallelism": 0, "FailureAction": "continue"},
@@ -111,6 +112,16 @@ def sealed(job: JsonObject) -> JsonObject:
     }
 
 
+def _nowhere(job: JsonObject) -> JsonObject:
+    """A placement that no node fits.
+
+    When a node changes, Swarm marks its tasks that break their service's constraints as ended, while their containers
+    still run. It does not check platforms again. But only a constraint keeps a global service from making new tasks.
+    """
+    return {"Constraints": [_NO_NODE]} if "Global" in object_at(job, "Mode") else {"Platforms": [_NO_PLATFORM]}
+
+
 def is_sealed(job: JsonObject) -> bool:
     """Whether the job has the spec of `sealed`."""
-    return _NOWHERE in list_at(job, "TaskTemplate", "Placement", "Constraints")
+    placement = object_at(job, "TaskTemplate", "Placement")
+    return _NO_NODE in list_at(placement, "Constraints") or _NO_PLATFORM in list_at(placement, "Platforms")
