@@ -98,12 +98,20 @@ export class DetailScreen {
     const events = this.kind === "service" ? own : own.map(withServiceName);
     const content = this.#source.content(events);
     if (content === "loading") return;
+    const wasConsoleInUse = this.#isConsoleInUse;
     if (content) this.#draw(content);
     else if (this.#console) this.#drawRemoved(events);
     else patch(this.#placeholder, notFound(this.kind, this.name));
     this.#buttons.hidden = !content;
     patch(this.#events, this.#eventList.draw(events));
+    // Charts and runs arrive late, and would push the newest lines off the screen.
+    if (wasConsoleInUse && !this.#isConsoleInUse) this.#console?.scrollIntoView({ block: "nearest" });
   };
+
+  /** Whether the console has the focus, and all of it is on the screen. */
+  get #isConsoleInUse() {
+    return Boolean(this.#console?.contains(document.activeElement) && isOnScreen(this.#console));
+  }
 
   /** @param {ConsoleTarget} target */
   showConsole(target) {
@@ -174,6 +182,12 @@ function withServiceName(event) {
   return kind === "workload" && !event.message.includes(name)
     ? { ...event, message: `${name}: ${event.message}` }
     : event;
+}
+
+/** @param {HTMLElement} element */
+function isOnScreen(element) {
+  const { top, bottom } = element.getBoundingClientRect();
+  return top >= 0 && Math.floor(bottom) <= innerHeight;
 }
 
 /** @returns {ConsoleTarget} */
