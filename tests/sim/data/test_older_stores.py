@@ -182,6 +182,9 @@ def test_a_group_keeps_the_old_copy_while_the_service_crashes_on_the_new_one(end
         older = await snapshot(shop.sim)
         await shop.do(MOVE, node=next(node.host.name for node in shop.workers if node.host is not home.host))
         await go_back(shop, older)
+        # The store has forgotten the move, so the old copy counts as unsaved. That alone would keep the machine.
+        assert "UnsavedCopy" in await shop.problems(60)
+        assert (await shop.do(BACKUP, node=home.id)).state == "succeeded"
         for _ in range(12):
             [task] = [task for task in shop.swarm.services.tasks() if task.runs]
             shop.swarm.services.kill(task.container_id)
