@@ -8,8 +8,8 @@ import pytest
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
-from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
-from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
+from skep.cli.install.stacks.plan import plan_stacks
+from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, assert_no_work, laptop
 
 __all__ = ["laptop"]
 
@@ -81,7 +81,7 @@ def pull(laptop: Laptop, mode: Pull) -> list[str]:
 def test_a_pull_rolls_out_a_moved_tag_and_is_no_change_by_hand(laptop: Laptop, mode: Pull) -> None:
     old = publish(laptop, "a")
     laptop.release(1)
-    assert plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)) == StacksPlan([], has_work=False)
+    assert_no_work(plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)))
     new = publish(laptop, "b")
     assert (laptop.install(), digest(laptop)) == ([], old)
     plan = "\n".join(plan_stacks(laptop, laptop.read(), StackOptions(pull=mode)).lines)

@@ -39,6 +39,10 @@ pytestmark = pytest.mark.slow
 WEB = {"image": "web:1"}
 
 
+def assert_no_work(plan: StacksPlan) -> None:
+    assert plan == StacksPlan([], has_work=False, stacks=[], notes=[], commits=plan.commits)
+
+
 class KilledError(BaseException):
     pass
 
@@ -153,7 +157,7 @@ def test_a_stack_follows_its_network_and_a_second_run_does_nothing(laptop: Lapto
     laptop.restart_server()
     assert laptop.install() == []
     laptop.run(laptop.project.settle())
-    assert plan_stacks(laptop, laptop.read()) == StacksPlan([], has_work=False)
+    assert_no_work(plan_stacks(laptop, laptop.read()))
 
 
 def test_stacks_that_need_each_other_share_a_request(laptop: Laptop) -> None:
@@ -306,7 +310,8 @@ def test_secrets_rotate_and_reach_no_plan(laptop: Laptop, capsys: pytest.Capture
 def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     laptop.write("shop")
     line = "stack/shop: deploy, if it is new or changed (web)"
-    first = StacksPlan(["stack/shop: deploy (web)"], has_work=True, is_settled=False)
+    lines = ["stack/shop: deploy (web)"]
+    first = StacksPlan(lines, has_work=True, is_settled=False, notes=lines)
     assert plan_stacks(None, laptop.read(), is_new=True) == first
     shown, later = plan_stacks(None, laptop.read()).lines
     assert shown == line and "does not ask again" in later
@@ -336,7 +341,9 @@ def test_a_stack_is_planned_in_full_before_its_repository_exists(laptop: Laptop)
     laptop.write("shop", top=top, db=WEB | db, web=WEB | {"x-skep": {"domain": "shop.test", "port": 80}})
     plan = laptop.plan()
     assert "Note: stack shop is backed up to new every day at 03:00 UTC, and before each new image" in plan
-    assert plan.endswith("2 services created") and len(plan.splitlines()) <= 12
+    *lines, warning = plan.splitlines()
+    assert lines[-1].endswith("2 services created") and len(lines) <= 12
+    assert "your own POSTGRES_PASSWORD" in warning
     with pytest.raises(CommandError, match=r"have no \[repositories.new\]"):
         laptop.install()
 
