@@ -22,6 +22,7 @@ from skep.system.logs import log
 from tests.e2e.waiting import PHASES
 from tests.engines import newer
 from tests.engines.host import HostEngine, host_engine
+from tests.engines.ports import reserved_port
 from tests.engines.ssh_hosts import SshHosts, ssh_hosts
 from tests.parts import QUICK
 from tests.workers import Groups, rank
@@ -186,3 +187,10 @@ def _own_selection() -> Iterator[None]:
     """`Folder.open` selects its site until the command ends. A test that calls it has no such end."""
     yield
     forget_selection()
+
+
+@pytest.fixture
+def free_port() -> Iterator[int]:
+    """A loopback port on which nothing listens, unless the test starts a server there."""
+    with reserved_port() as port:
+        yield port

@@ -3,7 +3,6 @@
 import os
 import re
 import shlex
-import socket
 import ssl
 import subprocess
 import sys
@@ -104,41 +103,39 @@ def test_modes_are_as_printed(home: Path, file: str) -> None:
 
 
 @pytest.mark.slow
-async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(home: Path) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = str(free.getsockname()[1])
-    serve, user = (BLOCKS[where].replace("2476", port) for where in ("serve", "user"))
+async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(home: Path, free_port: int) -> None:
+    serve, user = (BLOCKS[where].replace("2476", str(free_port)) for where in ("serve", "user"))
     submit = user.replace("--fail", "-sS -d '{}'").replace("/status", "/submit")
 
     async def answer() -> str:
         return attempt(home, f"{NAMES}\n{user}").stdout.strip()
 
     async def same_as(before: str) -> bool:
-        return ssl.get_server_certificate(("127.0.0.1", int(port))) == before
+        return ssl.get_server_certificate(("127.0.0.1", free_port)) == before
 
     run(home, BLOCKS["create"])
     with running(home, f"{NAMES}\nexec {serve}"):
         await until(answer, "[]")
         assert "(skep:viewer): POST requires skep:admin" in run(home, f"{NAMES}\n{submit}")
         assert "skep:viewer" not in run(home, f"{NAMES}\n{submit.replace('dashboard', 'ann')}")
-        first = ssl.get_server_certificate(("127.0.0.1", int(port)))
+        first = ssl.get_server_certificate(("127.0.0.1", free_port))
         run(home, f"{NAMES}\nskep certs renew")
         await until(lambda: same_as(first), False)
         assert await answer() == "[]"
 
 
 @pytest.mark.slow
-async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new_files(home: Path) -> None:
+async def test_while_both_cas_are_trusted_nobody_is_refused_with_old_or_with_new_files(
+    home: Path, free_port: int
+) -> None:
     """`early` got none of the new files, `late` nothing but the ca.pem with both."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = str(free.getsockname()[1])
-    serve, user = (BLOCKS[where].replace("2476", port) for where in ("serve", "user"))
+    serve, user = (BLOCKS[where].replace("2476", str(free_port)) for where in ("serve", "user"))
 
     async def refused(files: str) -> bool:
         return attempt(home, f"{NAMES}\n{user.replace('$certs/dashboard', files)}").stdout.strip() != "[]"
 
     async def certificate() -> str:
-        return ssl.get_server_certificate(("127.0.0.1", int(port)))
+        return ssl.get_server_certificate(("127.0.0.1", free_port))
 
     run(home, f"{BLOCKS['create']}\ncp -r $certs/dashboard ~/early")
     with running(home, f"{NAMES}\nexec {serve}"):

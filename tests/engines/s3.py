@@ -10,6 +10,7 @@ from pathlib import Path
 
 from tests.e2e.waiting import eventually
 from tests.engines import conda
+from tests.engines.ports import reserved_port
 
 KEY_ID = "Zq7Xkeyid"
 SECRET_KEY = "Zq7Xsecretkey"
@@ -34,20 +35,19 @@ REFUSALS = {
 @contextmanager
 def s3_server(folder: Path, *options: str) -> Iterator[str]:
     """rclone with a bucket for each folder in `folder`. Yields its URL."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = free.getsockname()
-    serve = ("serve", "s3", f"--auth-key={KEY_ID},{SECRET_KEY}", f"--addr=127.0.0.1:{address[1]}", *options)
+    with reserved_port() as port:
+        serve = ("serve", "s3", f"--auth-key={KEY_ID},{SECRET_KEY}", f"--addr=127.0.0.1:{port}", *options)
+        with subprocess.Popen([conda.program("rclone"), "--config=", "--quiet", *serve, folder]) as process:
+            try:
+                eventually(lambda: _listens(port), True)
+                yield f"http://127.0.0.1:{port}"
+            finally:
+                process.kill()
 
-    def listens() -> bool:
-        with socket.socket() as client:
-            return client.connect_ex(address) == 0
 
-    with subprocess.Popen([conda.program("rclone"), "--config=", "--quiet", *serve, folder]) as process:
-        try:
-            eventually(listens, True)
-            yield f"http://127.0.0.1:{address[1]}"
-        finally:
-            process.kill()
+def _listens(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 @contextmanager

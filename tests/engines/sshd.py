@@ -2,7 +2,6 @@
 
 import contextlib
 import shutil
-import socket
 import subprocess
 import time
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -11,6 +10,7 @@ from pathlib import Path
 
 from skep.system.ssh.connections import Ssh
 from tests.engines.host import EngineMissingError
+from tests.engines.ports import reserved_port
 
 READY_WITHIN_S = 90
 PRIVILEGE_SEPARATION = Path("/run/sshd")
@@ -65,15 +65,16 @@ def sshd(folder: Path, wrapper: Sequence[str] = (), settings: str = "") -> Itera
     if program is None:
         raise EngineMissingError("tests of ssh need sshd: scripts/setup --dev installs it")
     PRIVILEGE_SEPARATION.mkdir(mode=0o755, exist_ok=True)
-    server = _settings(folder, settings)
-    with (folder / "log").open("wb") as log:
-        process = subprocess.Popen([*wrapper, program, "-D", "-e", "-f", str(folder / "server")], stderr=log)
-    try:
-        _await_ready(server, process)
-        yield server
-    finally:
-        process.terminate()
-        process.wait()
+    with reserved_port() as port:
+        server = _settings(folder, port, settings)
+        with (folder / "log").open("wb") as log:
+            process = subprocess.Popen([*wrapper, program, "-D", "-e", "-f", str(folder / "server")], stderr=log)
+        try:
+            _await_ready(server, process)
+            yield server
+        finally:
+            process.terminate()
+            process.wait()
 
 
 @contextlib.asynccontextmanager
@@ -86,10 +87,7 @@ async def closing_ssh(command: Sequence[str]) -> AsyncIterator[Ssh]:
         await ssh.close()
 
 
-def _settings(folder: Path, settings: str) -> Sshd:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
+def _settings(folder: Path, port: int, settings: str) -> Sshd:
     for key in ("host", "user", "foreign"):
         command = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(folder / key)]
         subprocess.run(command, check=True, timeout=30)

@@ -108,14 +108,6 @@ def group(plugin: str, size: int, **properties: object) -> dict[str, object]:
     }
 
 
-@pytest.fixture
-def dead_port() -> int:
-    """Nobody listens there."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
 def test_it_starts_without_an_engine_and_without_clusters(tmp_path: Path) -> None:
     with served(tmp_path) as server:
         assert "No groups" in server.run("status")[1]
@@ -171,8 +163,8 @@ def test_lines_of_libraries_have_the_format_of_the_log() -> None:
     assert (warning["level"], warning["event"]) == ("warning", "an old call")
 
 
-def test_malformed_requests_are_debug_lines_in_json(tmp_path: Path, dead_port: int) -> None:
-    flags = ("--cluster", f"lab=tcp://127.0.0.1:{dead_port}", "--log-format", "json", "--log-level", "debug")
+def test_malformed_requests_are_debug_lines_in_json(tmp_path: Path, free_port: int) -> None:
+    flags = ("--cluster", f"lab=tcp://127.0.0.1:{free_port}", "--log-format", "json", "--log-level", "debug")
     upgrade = b"GET /healthz HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n"
     with served(tmp_path, *flags) as server:
         for request in (b"nonsense\r\n\r\n", upgrade):
@@ -186,8 +178,8 @@ def test_malformed_requests_are_debug_lines_in_json(tmp_path: Path, dead_port: i
     assert lines[0]["event"] == "Invalid HTTP request received."
 
 
-def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path, dead_port: int) -> None:
-    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}") as server:
+def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path, free_port: int) -> None:
+    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{free_port}") as server:
         code, said = server.run("apply", "-f", "-", document=group("instance-docker", 1))
         assert (code, "docker context 'nowhere'" in said) == (1, True)
         code, said = server.run("image", "example")
@@ -203,8 +195,8 @@ def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path
 
 
 @pytest.mark.parametrize("plugin", ["instance-file", "instance-simulator"])
-def test_machines_that_need_no_engine_are_made(tmp_path: Path, dead_port: int, plugin: str) -> None:
-    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}") as server:
+def test_machines_that_need_no_engine_are_made(tmp_path: Path, free_port: int, plugin: str) -> None:
+    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{free_port}") as server:
         code, said = server.run("apply", "-f", "-", "--wait", "--timeout", "20s", document=group(plugin, 3))
         assert code == 0, said
         files = list((tmp_path / "instances").glob("instance-*"))
@@ -248,10 +240,10 @@ def test_down_tells_which_files_it_removed_and_leaves_those_of_others(tmp_path: 
     assert not folder.exists()
 
 
-def test_http_on_loopback_is_served_beside_the_socket_when_asked_for(tmp_path: Path, dead_port: int) -> None:
-    flags = ("--cluster", "lab=tcp://127.0.0.1:1", "--insecure-http", f"127.0.0.1:{dead_port}")
+def test_http_on_loopback_is_served_beside_the_socket_when_asked_for(tmp_path: Path, free_port: int) -> None:
+    flags = ("--cluster", "lab=tcp://127.0.0.1:1", "--insecure-http", f"127.0.0.1:{free_port}")
     with served(tmp_path, *flags) as server:
-        assert answered(dead_port, "/healthz") == 200
+        assert answered(free_port, "/healthz") == 200
         assert server.run("status")[0] == 0
 
 
@@ -270,13 +262,13 @@ def test_the_web_page_can_be_turned_off(tmp_path: Path) -> None:
     assert (code, "the web page is turned off" in output) == (1, True)
 
 
-def test_https_is_served_beside_the_socket_when_asked_for(tmp_path: Path, dead_port: int) -> None:
+def test_https_is_served_beside_the_socket_when_asked_for(tmp_path: Path, free_port: int) -> None:
     files = Authority(tmp_path / "ca").issue("both", "127.0.0.1")
     tls = ("--tls-cert", files.cert, "--tls-key", files.key, "--tls-client-ca", files.ca)
-    with served(tmp_path, "--cluster", "lab=tcp://127.0.0.1:1", "--tls-listen", f"127.0.0.1:{dead_port}", *tls):
+    with served(tmp_path, "--cluster", "lab=tcp://127.0.0.1:1", "--tls-listen", f"127.0.0.1:{free_port}", *tls):
         context = ssl.create_default_context(cafile=files.ca)
         context.load_cert_chain(files.cert, files.key)
-        assert answered(dead_port, "/healthz", context) == 200
+        assert answered(free_port, "/healthz", context) == 200
 
 
 def test_certificates_of_no_use_end_it_before_anything_is_begun(tmp_path: Path) -> None:
@@ -327,10 +319,10 @@ def test_a_state_directory_that_can_not_be_made_is_told(tmp_path: Path) -> None:
     assert run.stderr.startswith(f"skep: the store {below}/skep.db can't be used: ")
 
 
-def test_a_state_directory_that_is_removed_is_told_and_written_anew(tmp_path: Path, dead_port: int) -> None:
+def test_a_state_directory_that_is_removed_is_told_and_written_anew(tmp_path: Path, free_port: int) -> None:
     state = tmp_path / "state"
     state.mkdir()
-    with served(state, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}") as server:
+    with served(state, "--cluster", f"lab=tcp://127.0.0.1:{free_port}") as server:
         code, _ = server.run("apply", "-f", "-", document={"Name": "web", "Image": "web:1", "Count": 1})
         assert code == 0
         shutil.rmtree(state)
@@ -340,8 +332,8 @@ def test_a_state_directory_that_is_removed_is_told_and_written_anew(tmp_path: Pa
     assert f"the state directory {state} was removed while skep was running" in server.process.stdout.read()
 
 
-def test_what_was_backed_up_from_a_running_server_is_served_after_a_restore(tmp_path: Path, dead_port: int) -> None:
-    state, backup, lab = tmp_path / "state", str(tmp_path / "b"), ("--cluster", f"lab=tcp://127.0.0.1:{dead_port}")
+def test_what_was_backed_up_from_a_running_server_is_served_after_a_restore(tmp_path: Path, free_port: int) -> None:
+    state, backup, lab = tmp_path / "state", str(tmp_path / "b"), ("--cluster", f"lab=tcp://127.0.0.1:{free_port}")
     state.mkdir()
     with served(state, *lab) as server:
         server.run("apply", "-f", "-", document={"Name": "web", "Image": "web:1", "Count": 1})

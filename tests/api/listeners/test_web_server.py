@@ -25,6 +25,7 @@ from tests.api.front_double import FrontDouble
 from tests.api.routes.test_exec import finish, on_loopback, start
 from tests.api.test_roles import APP, HTTP_ROUTES
 from tests.api.web_running import WebRunning, web_running
+from tests.engines.ports import reserved_port
 from tests.server_thread import DEADLINE_S
 
 SESSION = "GET /v1/session"
@@ -47,15 +48,6 @@ def event_stream(web: WebRunning, key: str) -> Iterator[HTTPResponse]:
         response = connection.getresponse()
         assert response.status == 200
         yield response
-
-
-@contextmanager
-def reserved_port() -> Iterator[int]:
-    """A port that a server can open, but that the kernel gives to no other test."""
-    with socket.socket() as holder:
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        yield holder.getsockname()[1]
 
 
 # --- Keys

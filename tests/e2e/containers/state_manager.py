@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import socket
 import subprocess
 import sys
 import tempfile
@@ -155,10 +154,3 @@ def typed(script: str, answers: Sequence[tuple[str, str]], environment: dict[str
         process.kill()
         process.wait()
         os.close(ours)
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port

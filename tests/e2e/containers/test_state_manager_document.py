@@ -30,13 +30,13 @@ from tests.e2e.containers.state_manager import (
     STATUS,
     SUBMIT,
     Program,
-    free_port,
     running,
     typed,
 )
 from tests.e2e.containers.tls_engines import ADDRESSES, TlsEngines, certs, tls_engines
 from tests.e2e.waiting import eventually, phase
 from tests.engines.host import HostEngine
+from tests.engines.ports import reserved_port
 from tests.fakes.classic_swarm import ClassicSwarm
 from tests.fakes.classic_swarm_ways import serving
 
@@ -143,9 +143,9 @@ def on_several_engines(engines: TlsEngines, home: Path) -> Iterator[Site]:
 @contextmanager
 def on_a_classic_swarm(engines: TlsEngines, home: Path) -> Iterator[Site]:
     """semantics.md 5.4. What it forgets is tried where its memory is short: skep doubts it for 75 s after a restart."""
-    with classic(engines) as manager:
-        port = free_port()
-        with running(Program(of_the_document(engines, manager, f"127.0.0.1:{port}"), home, port)) as program:
+    with classic(engines) as manager, reserved_port() as port:
+        arguments = of_the_document(engines, manager, f"127.0.0.1:{port}")
+        with running(Program(arguments, home, port)) as program:
             yield Site(program, engines, manager, restarts=False)
 
 
@@ -153,9 +153,8 @@ def on_a_classic_swarm(engines: TlsEngines, home: Path) -> Iterator[Site]:
 def classic(engines: TlsEngines) -> Iterator[str]:
     """A classic Swarm manager in front of the engines, on TLS; its host and port."""
     begun, ends = threading.Event(), list[tuple[asyncio.AbstractEventLoop, asyncio.Event]]()
-    port = free_port()
 
-    async def main() -> None:
+    async def main(port: int) -> None:
         made, end = DockerEngines(), asyncio.Event()
         nodes = {f"node{n}": made.engine(f"unix://{socket}") for n, socket in enumerate(engines.sockets)}
         fake = ClassicSwarm(nodes, SystemClock(), random.Random(1), refresh_s=(5.0, 10.0))
@@ -166,15 +165,16 @@ def classic(engines: TlsEngines) -> Iterator[str]:
             await end.wait()
         await made.close()
 
-    thread = threading.Thread(target=lambda: asyncio.run(main()), name="classic")
-    thread.start()
-    try:
-        assert begun.wait(60)
-        yield f"127.0.0.1:{port}"
-    finally:
-        for loop, end in ends:
-            loop.call_soon_threadsafe(end.set)
-        thread.join(60)
+    with reserved_port() as port:
+        thread = threading.Thread(target=lambda: asyncio.run(main(port)), name="classic")
+        thread.start()
+        try:
+            assert begun.wait(60)
+            yield f"127.0.0.1:{port}"
+        finally:
+            for loop, end in ends:
+                loop.call_soon_threadsafe(end.set)
+            thread.join(60)
 
 
 async def tls_door(engines: TlsEngines, place: Path, port: int) -> asyncio.Server:

@@ -25,6 +25,7 @@ from tests.api.tls_certificates import Subject, TestAuthority
 from tests.certificates.samples import server, with_ca
 from tests.e2e.waiting import eventually
 from tests.engines.certificates import Authority
+from tests.engines.ports import reserved_port
 
 PROGRAM = (sys.executable, "-m", "skep.server.state_manager")
 WITHIN_S = 60
@@ -72,17 +73,11 @@ def environment(home: Path) -> dict[str, str]:
     return inherited | {"SKEP_STATE_DIR": str(home / "s"), "DOCKER_CONTEXT": "nowhere", "DOCKER_CONFIG": str(home)}
 
 
-def free_address() -> str:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return f"127.0.0.1:{probe.getsockname()[1]}"
-
-
 @contextmanager
 def managing(files: TlsFiles, manager: str, dash: str = "--", more: Sequence[str] = ()) -> Iterator[Manager]:
     """Runs in a folder with a short path, for the socket in it. `more` are flags as they are written."""
-    with tempfile.TemporaryDirectory(prefix="m", dir="/tmp") as folder:
-        home, address = Path(folder), free_address()
+    with tempfile.TemporaryDirectory(prefix="m", dir="/tmp") as folder, reserved_port() as port:
+        home, address = Path(folder), f"127.0.0.1:{port}"
         flags = {"addr": address, "swarm-manager": manager}
         flags |= {"tlscacert": files.ca, "tlscert": files.cert, "tlskey": files.key}
         with (home / "log").open("wb") as log:
@@ -266,8 +261,8 @@ def test_a_second_one_is_told_the_variable_for_another_state_directory(files: Tl
         f"--tlskey={files.key}",
         f"--swarm-manager={NOWHERE}",
     )
-    with managing(files, NOWHERE) as manager:
-        second = ended(manager.home, f"--addr={free_address()}", *flags)
+    with managing(files, NOWHERE) as manager, reserved_port() as port:
+        second = ended(manager.home, f"--addr=127.0.0.1:{port}", *flags)
     assert second.returncode == 1
     assert "choose another state directory with SKEP_STATE_DIR" in second.stderr
 
