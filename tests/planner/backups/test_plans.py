@@ -532,3 +532,9 @@ def test_a_plan_names_each_step_outage_and_loss(stored, observed, stop_s, lines)
     plan = plans.plan_view(plans.with_constraints_first(stored, observed), observed, ())
     losses, notes = [f"loss: {loss}" for loss in plan.losses], [f"note: {note}" for note in plan.notes]
     assert (plan.stop_s, [*plan.steps, *losses, *notes]) == (stop_s, lines)
+
+
+def test_a_restore_warns_that_it_replaces_late_writes() -> None:
+    stored = planned(RESTORE, replace(BACKED_UP, must_save=True))
+    (note,) = plans.plan_view(stored, TransferObservation([UP], nodes={"a": ""}), ()).notes
+    assert note.endswith("it replaces these writes too. To accept none, first stop db")

@@ -75,6 +75,7 @@ RESTORE = TransferKind.RESTORE
 MOVE = TransferKind.MOVE
 
 ADD_NODE = "Add --node with the node that shall get the data"
+LATE_WRITES = "the services run on while the restore prepares, which can take minutes, and it replaces these writes too"
 """The advice for a restore whose node skep cannot choose."""
 
 
@@ -834,6 +835,8 @@ def _notes(stored: StoredTransfer, observed: TransferObservation) -> Iterator[st
     writers = [user.name for user in observed.users if user.is_up]
     if writers and not transfer.stack and stored.items[0].is_running:
         yield f"{listing(writers)} goes on writing, so the snapshot of a database's files may be useless"
+    if writers and not transfer.stack and transfer.kind is RESTORE:
+        yield f"{LATE_WRITES}. To accept none, first stop {listing(writers)}"
     if busy := [user.name for user in observed.users if user.is_busy]:
         yield f"it first waits until {listing(busy)} has ended"
     if will_stop and transfer.kind is not RESTORE:

@@ -32,7 +32,7 @@ from skep.model.sets import (
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.plans import why_closed
+from skep.planner.backups.plans import LATE_WRITES, why_closed
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.app_requests import next_image
@@ -370,8 +370,7 @@ def late_write_notes(stored: StoredStackTransfer, observed: StackObservation, st
     services = " ".join(name for name, spec in stack.services.items() if spec.name in stops)
     if services and is_writable and not stored.is_rebuild:
         yield (
-            "the services run on while the restore prepares, which can take minutes, and it replaces these writes too. "
-            f"To accept none, first run `skep stack stop {stack.name} {services} --wait`. "
+            f"{LATE_WRITES}. To accept none, first run `skep stack stop {stack.name} {services} --wait`. "
             f"After the restore, run `skep stack start {stack.name} {services} --wait`"
         )
 
