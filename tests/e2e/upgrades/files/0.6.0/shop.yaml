@@ -28,6 +28,7 @@ services:
     environment: {POSTGRES_DB: shop, POSTGRES_PASSWORD_FILE: /run/secrets/password}
     secrets: [password]
     volumes: [data:/var/lib/postgresql/data]
+    healthcheck: {test: pg_isready -h 127.0.0.1 -U postgres}
     deploy: {endpoint_mode: dnsrr}
     x-skep: {database: postgres}
 
