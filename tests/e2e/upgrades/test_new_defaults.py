@@ -9,9 +9,11 @@ import pytest
 
 from skep.model.folder import MARKER_FILE
 from tests.e2e.laptop import Laptop
+from tests.e2e.site.customers import Customers, upload
 from tests.e2e.site.installation import DOMAIN, Site, installed_site
 from tests.e2e.upgrades.release import install_release
 from tests.e2e.upgrades.test_installation import await_shop, containers, services_of, write_stacks
+from tests.e2e.waiting import eventually
 from tests.installation.folders import contents
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
@@ -79,6 +81,9 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     write_stacks(laptop, RELEASE)
     laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\n")
     laptop.install(exits=0, **released)
+    customers = Customers(site)
+    eventually(lambda: customers.ask("POST", "uploads?1", upload(1))[0], 200)
+    customers.ask("POST", "orders?1")
     started = containers(site)
     older_plan = laptop.install("--new-defaults", "--dry-run")
     laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
@@ -94,6 +99,7 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     assert planned_restarts(older_plan) == restarted
     assert "No changes" in laptop.install()
     await_shop(site)
+    assert customers.stored() == {("orders", 1), ("uploads", 1)}
 
 
 def planned_restarts(plan: str) -> list[str]:
