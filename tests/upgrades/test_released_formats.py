@@ -92,6 +92,13 @@ def test_a_folder_opens_and_its_stacks_keep_their_marks(release: str, tmp_path: 
     assert stored.lost(wanted, laptop.facts(home), "folder") == []
 
 
+@pytest.mark.parametrize("release", sorted(file.parent.name for file in RELEASES.glob("*/snapshots.json")))
+def test_a_repository_keeps_its_sets_builds_and_releases(release: str) -> None:
+    """A rebuild knows them only from the tags of their snapshots."""
+    recorded = json.loads((RELEASES / release / "snapshots.json").read_text())
+    assert stored.lost(recorded["listed"], stored.listed(recorded["snapshots"]), "listing") == []
+
+
 def test_the_next_recording_has_every_kind_of_document() -> None:
     assert set(get_args(get_type_hints(documents.encode)["document"])) - set(stored.KINDS.values()) == set()
     prefixes = [value for name, value in vars(documents).items() if name.endswith("_PATH")]
