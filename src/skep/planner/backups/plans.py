@@ -75,8 +75,8 @@ RESTORE = TransferKind.RESTORE
 MOVE = TransferKind.MOVE
 
 ADD_NODE = "Add --node with the node that shall get the data"
-LATE_WRITES = "the services run on while the restore prepares, which can take minutes, and it replaces these writes too"
 """The advice for a restore whose node skep cannot choose."""
+LATE_WRITES = "the services run on while the restore prepares, which can take minutes, and it replaces these writes too"
 
 
 @dataclass(frozen=True, slots=True)
