@@ -17,6 +17,7 @@ python=$(find_python)
 # --- processes that left a pid file -----------------------------------------------------------------------------
 
 # alive PIDFILE WORD: whether the process in the file runs and has the word in its command line.
+# The command line is empty during exec. For a process that was just started, use `gone`.
 alive() {
   local pid
   [[ -f $1 ]] && pid=$(<"$1") && [[ -n $pid && -r /proc/$pid/cmdline ]] && tr '\0' ' ' <"/proc/$pid/cmdline" | grep -qF -- "$2"

@@ -169,9 +169,16 @@ def test_a_pid_file_of_another_process_is_not_obeyed(tmp_path: Path) -> None:
 
 
 def test_a_process_is_stopped_by_its_pid_file(tmp_path: Path) -> None:
-    code = f"sleep 60 & echo $! >{tmp_path}/pid; disown; stop {tmp_path}/pid sleep 5; ls {tmp_path}"
-    run = bash(code)
-    assert (run.returncode, run.stdout) == (0, "")
+    # The process writes the file itself, as dockerd does, because its command line is empty during exec.
+    daemon = "import os, time; print(os.getpid(), flush=True); time.sleep(60)"
+    run = bash(f"""
+        "$python" -c '{daemon}' >{tmp_path}/pid 2>&1 &
+        wait_for 30 test -s {tmp_path}/pid
+        stop {tmp_path}/pid time.sleep 5
+        wait $! || kill -l $?
+    """)
+    assert (run.returncode, run.stdout) == (0, "TERM\n")
+    assert not (tmp_path / "pid").exists()
 
 
 FOR_TESTS = "need docker.io client iptables iproute2 busybox-static age curl git openssl openssh-server"
