@@ -61,7 +61,7 @@ def begin_with_one_manager(laptop: Laptop, first: SshHost, second: SshHost, _: S
     first.run("test ! -e /opt/skep")
     laptop.install()
     before = process(first)
-    assert laptop.skep("install") == "No changes: prod is up to date.\n"
+    assert laptop.skep("install") == "Site: prod\nNo changes: prod is up to date.\n"
     assert (stores(laptop), process(first)) == (["/var/lib/skep/skep.db"], before)
 
 
