@@ -587,6 +587,13 @@ COMMANDS = (
                 many=True,
                 help="A mounted folder is code (dropped), settings (copied) or data (an empty volume).",
             ),
+            option(
+                "data",
+                "--data",
+                metavar="SERVICE:PATH",
+                many=True,
+                help="Keep this folder of a container in a volume. `none` says that there is no such folder.",
+            ),
         ],
         client=False,
     ),

@@ -1,34 +1,19 @@
 """The `add` command, which makes a stack of a project. It calls no server."""
 
-import os
-import posixpath
-import sys
-from collections.abc import Sequence
-from pathlib import Path
+from functools import partial
 
 from skep.cli.commands.secrets import announce_format
-from skep.cli.errors import CommandError
+from skep.cli.interview import flag_answers, interview
 from skep.cli.output import plain, say, tell
-from skep.cli.question import can_ask
 from skep.installation.folder import Folder, display_path
-from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, Destination, plan_addition
-from skep.installation.projects.disk import find_destination, open_project, write_draft
+from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, plan_addition
+from skep.installation.projects.disk import open_project
 from skep.installation.projects.draft import STACK_FILE
-from skep.installation.projects.project import ProjectFiles
-from skep.installation.projects.questions import Answers, MountKind, Question
+from skep.installation.projects.stack_folder import find_destination, write_draft
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
 from skep.model.durations import duration_text
-from skep.model.errors import Fault, InvalidError
 from skep.specs.compose.bodies import is_external
-from skep.specs.compose.domains import PORT_MAX
-from skep.specs.domains import domain_with_path
-
-_CORRECT = (
-    "Nothing was written. Correct the project's Compose file or the .env beside it, "
-    "or merge a file of corrections with a further -c."
-)
-_CORRECT_MOUNT = "`--mount PATH=code` drops a mount, and `--mount PATH=data` makes a folder a volume."
 
 
 def add(
@@ -40,6 +25,7 @@ def add(
     service: str | None,
     port: int | None,
     mounts: tuple[str, ...],
+    data: tuple[str, ...],
 ) -> None:
     """Make a stack of a project's Compose file or Dockerfile.
 
@@ -51,85 +37,17 @@ def add(
       skep add shop ../shop --domain shop.example.org
       skep add shop ../shop -c compose.prod.yaml --mount src=code
     """
-    if port is not None and not 1 <= port <= PORT_MAX:
-        raise CommandError(f"--port must be between 1 and {PORT_MAX}")
-    if (service or port) and not domain:
-        raise CommandError("--service and --port say where a domain leads: pass --domain too")
-    chosen = tuple(_located(file, directory) for file in files)
-    answers = Answers(chosen, _mount_kinds(mounts), _domain(domain), service or "", port or 0)
+    answers = flag_answers(directory, files=files, domain=domain, service=service, port=port, mounts=mounts, data=data)
     folder = Folder.open()
     secrets = Secrets.unlock(folder)
     destination = find_destination(folder, name)
-    addition = _interview(open_project(directory, chosen), destination, answers)
+    addition = interview(partial(plan_addition, open_project(directory, answers.files), destination), answers)
     old_format = folder.marker.format
     write_draft(addition.draft, secrets)
     _print_files(addition, secrets)
     announce_format(folder, old_format)
     _print_remarks(addition)
     say(f"Nothing is deployed yet. {_next_step(folder, addition)}")
-
-
-def _located(file: str, directory: str) -> str:
-    """A file in the project, or else one from the working directory, as a shell completes it."""
-    if os.path.lexists(file) and (Path(file).is_absolute() or not os.path.lexists(Path(directory, file))):
-        return str(Path(file).parent.resolve() / Path(file).name)
-    return file
-
-
-def _domain(written: str | None) -> str:
-    try:
-        return "" if written is None else domain_with_path(written)
-    except ValueError as error:
-        raise CommandError(f"--domain: {error}") from error
-
-
-def _mount_kinds(words: Sequence[str]) -> dict[str, MountKind]:
-    kinds: dict[str, MountKind] = {}
-    for word in words:
-        path, _, kind = word.rpartition("=")
-        if not path or kind not in list(MountKind):
-            raise CommandError(f"--mount takes PATH=code, PATH=settings or PATH=data, not {word}")
-        if kinds.setdefault(posixpath.normpath(path), MountKind(kind)) != kind:
-            raise CommandError(f"--mount gives {path} two kinds")
-    return kinds
-
-
-def _interview(files: ProjectFiles, destination: Destination, answers: Answers) -> Addition:
-    """Plan the stack, and ask until no question is open."""
-    while True:
-        try:
-            result = plan_addition(files, destination, answers)
-        except InvalidError as error:
-            raise _invalid(error.faults) from error
-        if isinstance(result, Addition):
-            return result
-        if not can_ask("table"):
-            raise _unanswered(result)
-        for question in result:
-            answers = answers.with_reply(question, _ask(question))
-
-
-def _invalid(faults: Sequence[Fault]) -> CommandError:
-    lines = [*(plain(str(fault)) for fault in faults), _CORRECT]
-    if any(".volumes" in fault.path for fault in faults):
-        lines.append(_CORRECT_MOUNT)
-    return CommandError("\n".join(lines))
-
-
-def _ask(question: Question) -> str:
-    tell(plain(question.text))
-    while True:
-        print(f"[{plain(', '.join(question.choices)) or 'number'}] ", end="", file=sys.stderr, flush=True)
-        reply = sys.stdin.buffer.readline().decode(errors="replace").strip()
-        if not reply:
-            raise _unanswered([question])
-        if question.accepts(reply):
-            return reply
-
-
-def _unanswered(questions: Sequence[Question]) -> CommandError:
-    lines = (f"{plain(question.text)}\n  {plain(question.usage)}" for question in questions)
-    return CommandError("\n".join(["nothing was written. Answer with these flags:", *lines]))
 
 
 def _print_files(addition: Addition, secrets: Secrets) -> None:

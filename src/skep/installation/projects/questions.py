@@ -54,6 +54,7 @@ class Answers:
     domain: str = ""
     service: str = ""
     port: int = 0
+    data: tuple[str, ...] = ()
 
     def with_reply(self, question: Question, reply: str) -> "Answers":
         """Add a reply that the question accepts."""

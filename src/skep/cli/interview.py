@@ -1,0 +1,106 @@
+"""Collects the answers for `skep add`: from its flags, and on a terminal by asking."""
+
+import os
+import posixpath
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+from skep.cli.errors import CommandError
+from skep.cli.output import plain, tell
+from skep.cli.question import can_ask
+from skep.installation.projects.questions import Answers, MountKind, Question
+from skep.model.errors import Fault, InvalidError
+from skep.specs.compose.domains import PORT_MAX
+from skep.specs.domains import domain_with_path
+
+Result = TypeVar("Result")
+
+_CORRECT = (
+    "Nothing was written. Correct the project's Compose file or the .env beside it, "
+    "or merge a file of corrections with a further -c."
+)
+_CORRECT_MOUNT = "`--mount PATH=code` drops a mount, and `--mount PATH=data` makes a folder a volume."
+
+
+def flag_answers(
+    directory: str,
+    *,
+    files: Sequence[str],
+    domain: str | None,
+    service: str | None,
+    port: int | None,
+    mounts: Sequence[str],
+    data: Sequence[str],
+) -> Answers:
+    """The answers that the flags give about the project in `directory`. Raises CommandError."""
+    if port is not None and not 1 <= port <= PORT_MAX:
+        raise CommandError(f"--port must be between 1 and {PORT_MAX}")
+    if (service or port) and not domain:
+        raise CommandError("--service and --port say where a domain leads: pass --domain too")
+    chosen = tuple(_located(file, directory) for file in files)
+    return Answers(chosen, _mount_kinds(mounts), _domain(domain), service or "", port or 0, tuple(data))
+
+
+def _located(file: str, directory: str) -> str:
+    """A file in the project, or else one from the working directory, as a shell completes it."""
+    if os.path.lexists(file) and (Path(file).is_absolute() or not os.path.lexists(Path(directory, file))):
+        return str(Path(file).parent.resolve() / Path(file).name)
+    return file
+
+
+def _domain(written: str | None) -> str:
+    try:
+        return "" if written is None else domain_with_path(written)
+    except ValueError as error:
+        raise CommandError(f"--domain: {error}") from error
+
+
+def _mount_kinds(words: Sequence[str]) -> dict[str, MountKind]:
+    kinds: dict[str, MountKind] = {}
+    for word in words:
+        path, _, kind = word.rpartition("=")
+        if not path or kind not in list(MountKind):
+            raise CommandError(f"--mount takes PATH=code, PATH=settings or PATH=data, not {word}")
+        if kinds.setdefault(posixpath.normpath(path), MountKind(kind)) != kind:
+            raise CommandError(f"--mount gives {path} two kinds")
+    return kinds
+
+
+def interview(plan: Callable[[Answers], Result | list[Question]], answers: Answers) -> Result:
+    """Plan the stack, and ask until no question is open."""
+    while True:
+        try:
+            result = plan(answers)
+        except InvalidError as error:
+            raise _invalid(error.faults) from error
+        if not isinstance(result, list):
+            return result
+        if not can_ask("table"):
+            raise _unanswered(result)
+        for question in result:
+            answers = answers.with_reply(question, _ask(question))
+
+
+def _invalid(faults: Sequence[Fault]) -> CommandError:
+    lines = [*(plain(str(fault)) for fault in faults), _CORRECT]
+    if any(".volumes" in fault.path for fault in faults):
+        lines.append(_CORRECT_MOUNT)
+    return CommandError("\n".join(lines))
+
+
+def _ask(question: Question) -> str:
+    tell(plain(question.text))
+    while True:
+        print(f"[{plain(', '.join(question.choices)) or 'number'}] ", end="", file=sys.stderr, flush=True)
+        reply = sys.stdin.buffer.readline().decode(errors="replace").strip()
+        if not reply:
+            raise _unanswered([question])
+        if question.accepts(reply):
+            return reply
+
+
+def _unanswered(questions: Sequence[Question]) -> CommandError:
+    lines = (f"{plain(question.text)}\n  {plain(question.usage)}" for question in questions)
+    return CommandError("\n".join(["nothing was written. Answer with these flags:", *lines]))

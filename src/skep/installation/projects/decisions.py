@@ -1,0 +1,72 @@
+"""Finds the open questions about a project, and carries the answers into its draft."""
+
+import shlex
+from dataclasses import dataclass
+
+from skep.installation.projects.draft import Draft
+from skep.installation.projects.mounts import mount_questions, take_mounts
+from skep.installation.projects.project import (
+    LONE_SERVICE,
+    Project,
+    ProjectFiles,
+    choose_files,
+    override_files,
+    read_project,
+)
+from skep.installation.projects.questions import Answers, Question
+from skep.installation.projects.routing import Route, choose_route, declared_by_build, find_listeners
+from skep.model.defaults import Defaults
+from skep.model.errors import RefusedError
+from skep.model.folder import ENV_FILE
+from skep.model.paths import path_key
+from skep.specs.compose.host import absolute
+
+
+@dataclass(frozen=True, slots=True)
+class Decisions:
+    """A project without open questions. `route` is None if the user has asked for no domain."""
+
+    project: Project
+    answers: Answers
+    route: Route | None
+
+
+def decide(files: ProjectFiles, stack: str, defaults: Defaults, answers: Answers) -> Decisions | list[Question]:
+    """The decisions, or the questions to answer first. Raises InvalidError or RefusedError."""
+    chosen = answers.files or choose_files(files.names)
+    if isinstance(chosen, Question):
+        return [chosen]
+    project = read_project(files, chosen, stack, defaults)
+    if not project.services:
+        raise RefusedError(f"the project has no active service. For profiles, set COMPOSE_PROFILES in its {ENV_FILE}")
+    questions = mount_questions(project, answers.mounts)
+    route = choose_route(find_listeners(project), answers) if answers.domain else None
+    if isinstance(route, Question):
+        return [*questions, route]
+    return questions or Decisions(project, answers, route)
+
+
+def take_decisions(draft: Draft, decisions: Decisions) -> None:
+    """Give the draft's services their mounts. Raises RefusedError."""
+    project = decisions.project
+    if not project.included:
+        _add_lone_service(draft)
+    if not decisions.answers.files:
+        draft.warnings += (f"{name} is left out, since no -c names it" for name in override_files(project.files.names))
+    take_mounts(draft, decisions.answers.mounts)
+
+
+def _add_lone_service(draft: Draft) -> None:
+    """Give a Dockerfile's service the stack's variables, and a named volume for each `VOLUME`."""
+    service = draft.section("services", LONE_SERVICE)
+    service["env_file"] = [{"path": ENV_FILE, "required": False}]
+    for target in declared_by_build(draft.project, LONE_SERVICE, "VOLUME"):
+        if "$" in target or not target.startswith("/"):
+            continue
+        draft.warnings.append(f"the VOLUME {target} keeps its files in each release: it must hold no code")
+        key = path_key(target.strip("/"))
+        service.setdefault("volumes", []).append(f"{key}:{target}")
+        draft.section("volumes", key)
+    if ENV_FILE in draft.project.files.names:
+        command = shlex.join(["skep", "env", "import", draft.name, absolute(draft.project.files.root, ENV_FILE)])
+        draft.warnings.append(f"{ENV_FILE} is left out, since no Compose file reads it. To use it, run `{command}`")
