@@ -20,6 +20,7 @@ from skep.specs.compose.folder import FolderStack
 from skep.specs.compose.host import FILE_BYTES_MAX
 
 COPIES_FILE = "skep-copies.json"
+GENERATED_FILE = "generated.yaml"
 
 _DIGEST_CHARACTERS = 8
 

@@ -5,6 +5,7 @@ from functools import partial
 from skep.cli.commands.secrets import announce_format
 from skep.cli.interview import flag_answers, interview
 from skep.cli.output import plain, say, tell
+from skep.installation.copies import GENERATED_FILE
 from skep.installation.folder import Folder, display_path
 from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, plan_addition
 from skep.installation.projects.disk import open_project
@@ -26,6 +27,7 @@ def add(
     port: int | None,
     mounts: tuple[str, ...],
     data: tuple[str, ...],
+    update: bool = False,
 ) -> None:
     """Make a stack of a project's Compose file or Dockerfile.
 
@@ -54,8 +56,8 @@ def _print_files(addition: Addition, secrets: Secrets) -> None:
     draft = addition.draft
     project = draft.project
     directory = secrets.folder.stacks_path / draft.name
-    say(f"Wrote {display_path(directory / STACK_FILE)}:", "")
-    say(*(f"    {line}".rstrip() for line in draft.text().splitlines()), "")
+    _print_file(f"Wrote {display_path(directory / STACK_FILE)}, which is yours to edit", draft.text())
+    _print_file(f"Wrote {display_path(directory / GENERATED_FILE)}", draft.generated_text())
     if draft.copies:
         say(plain(f"Copied beside it, unencrypted: {', '.join(draft.copies)}"))
         say("Deploys read these copies, and only warn if the project's own files change.")
@@ -67,6 +69,11 @@ def _print_files(addition: Addition, secrets: Secrets) -> None:
     if own := [key for key, volume in volumes.items() if not is_external(volume)]:
         say(f'No data is copied into the volumes: {", ".join(own)}. See "Bring existing data" in docs/deploy.md.')
         say(_backup_line(addition))
+
+
+def _print_file(heading: str, text: str) -> None:
+    say(f"{heading}:", "")
+    say(*(f"    {line}".rstrip() for line in text.splitlines()), "")
 
 
 def _backup_line(addition: Addition) -> str:

@@ -55,7 +55,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     take_files(draft)
     take_decisions(draft, decisions)
     if route := decisions.route:
-        draft.section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
+        draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
     if len(destination.repositories) == 1:
         _add_backup(draft, destination)
     stack = read_draft(draft, destination.defaults)
@@ -88,10 +88,10 @@ def _add_backup(draft: Draft, destination: Destination) -> None:
     Only a stack with a dump gets frequent backups. They stop nothing, so they may be unable to save files.
     """
     [repository] = destination.repositories
-    draft.section(EXTENSION)["backup"] = repository
+    draft.own_section(EXTENSION)["backup"] = repository
     for service in read_draft(draft, destination.defaults).contents.services:
         if not service.options.dump_of and (database := database_to_advise(service.body)):
             name = str(service.body["Name"]).removeprefix(f"{draft.name}_")
-            draft.section("services", name, EXTENSION)["database"] = database
+            draft.own_section("services", name, EXTENSION)["database"] = database
     if any(service.options.database for service in read_draft(draft, destination.defaults).contents.services):
-        draft.section(EXTENSION)["backup"] = {"to": repository, "every": BACKUP_INTERVAL}
+        draft.own_section(EXTENSION)["backup"] = {"to": repository, "every": BACKUP_INTERVAL}

@@ -1,10 +1,10 @@
-"""A new stack in memory: its copied files, its secrets, and the corrections in its `compose.yaml`."""
+"""A stack in memory: its secrets, and the three layers of its files."""
 
 import io
 import posixpath
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import chain, count
 from typing import Any
 
@@ -12,7 +12,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.nodes import Node
 from ruamel.yaml.representer import RoundTripRepresenter
 
-from skep.installation.copies import COPIES_FILE, Origin, digest_of, encode_origins
+from skep.installation.copies import COPIES_FILE, GENERATED_FILE, Origin, digest_of, encode_origins
 from skep.installation.projects.project import Project, escaped
 from skep.model.errors import RefusedError
 from skep.model.folder import SECRETS, SUFFIX
@@ -34,23 +34,45 @@ class Override:
     value: list[object] | Mapping[str, object]
 
 
+@dataclass(frozen=True, slots=True)
+class Previous:
+    """The stack that an update starts from. A first `add` starts from an empty one.
+
+    secrets: the values of the stack's secrets, by name.
+    copies: the contents of the copies, by their paths in the stack's folder.
+    passwords: the last `Draft.passwords`.
+    """
+
+    exists: bool = False
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    copies: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    passwords: Mapping[str, str] = field(default_factory=dict)
+
+
 class Draft:
     """The stack `name`, while it is made of a project. `directory` is the absolute path that it will have.
 
     copies: the contents of files, by their paths in the stack's folder.
     secrets, origins: the value of each secret, and its file in the project.
-    document: the content of `compose.yaml`.
+    document: the content of `generated.yaml`, which each update writes anew.
+    own_document: the content of the user's `compose.yaml`, which only a first `add` writes.
+    passwords: the variable that stands for each password of the copies, by the password's position.
+    samples: the names of the passwords whose values the project has published.
     warnings: the differences from the project that the reader of stacks cannot see.
     """
 
-    def __init__(self, name: str, directory: str, project: Project) -> None:
+    def __init__(self, name: str, directory: str, project: Project, previous: Previous | None = None) -> None:
         self.name = name
         self._directory = directory
         self.project = project
+        self.previous = previous or Previous()
         self.copies: dict[str, bytes] = {}
         self.secrets: dict[str, bytes] = {}
         self.origins: dict[str, str] = {}
-        self.document: dict[str, Any] = {EXTENSION: {"compose": True}}
+        self.document: dict[str, Any] = {}
+        self.own_document: dict[str, Any] = {EXTENSION: {"compose": True}, "include": [f"./{GENERATED_FILE}"]}
+        self.passwords: dict[str, str] = {}
+        self.samples: list[str] = []
         self.warnings: list[str] = []
         self._copied_from: dict[str, Origin] = {}
         # An extended docker-compose.yml must keep its name, but a stack's folder has only one stack file.
@@ -58,11 +80,12 @@ class Draft:
         self._base = "project" if has_clash else "."
 
     def section(self, *keys: str) -> dict[str, Any]:
+        """The mapping at these keys of `generated.yaml`, which is created if necessary."""
+        return _section(self.document, keys)
+
+    def own_section(self, *keys: str) -> dict[str, Any]:
         """The mapping at these keys of `compose.yaml`, which is created if necessary."""
-        found = self.document
-        for key in keys:
-            found = found.setdefault(key, {})
-        return found
+        return _section(self.own_document, keys)
 
     def place(self, path: str) -> str:
         """The `./path` in the stack that stands for an absolute path in the project."""
@@ -75,7 +98,7 @@ class Draft:
         place = posixpath.normpath(self.place(path))
         if name.startswith("../"):
             raise RefusedError(f"{posixpath.dirname(path)} is outside the project: name a folder that holds both")
-        if place in (*FILE_NAMES, COPIES_FILE):
+        if place in (*FILE_NAMES, COPIES_FILE, GENERATED_FILE):
             raise RefusedError(f"a service reads {name}, whose name is reserved for the stack's own file")
         if place not in self.copies and self.project.files.is_ignored(path):
             self.warnings.append(f"the project's git ignores {name}: check its copy for passwords before you commit")
@@ -84,8 +107,8 @@ class Draft:
         original = posixpath.relpath(included.get(path, path), self._directory)
         self._copied_from[place] = Origin(original, digest_of(content), is_included=path in included)
 
-    def encrypt(self, path: str, value: bytes) -> str:
-        """Add a secret for a file of the project, and return its path for `compose.yaml`."""
+    def encrypt(self, path: str, value: bytes, *, env_file_of: str = "") -> str:
+        """Add a secret for a file of the project, and return its path for `generated.yaml`."""
         origin = self.project.files.relative(path)
         words = re.findall(r"[a-z0-9]+", origin.lower())
         stem = "-".join([self.name, *words])[:_STEM_MAX]
@@ -98,18 +121,34 @@ class Draft:
 
     def text(self) -> str:
         """The text of `compose.yaml`."""
-        yaml = YAML(pure=True)
-        yaml.Representer = _Representer
-        yaml.width = _LINE_MAX
-        yaml.indent(sequence=4, offset=2)
-        stream = io.StringIO()
-        yaml.dump(self.document, stream)
-        return re.sub(r"\n(?=\S)", "\n\n", stream.getvalue())
+        return _yaml_text(self.own_document)
+
+    def generated_text(self) -> str:
+        """The text of `generated.yaml`."""
+        return _yaml_text(self.document)
 
     def files(self) -> dict[str, bytes]:
         """All files of the stack's folder."""
         record = {COPIES_FILE: encode_origins(self._copied_from)} if self.copies else {}
-        return {**self.copies, **record, STACK_FILE: self.text().encode()}
+        layers = {GENERATED_FILE: self.generated_text().encode(), STACK_FILE: self.text().encode()}
+        return {**self.copies, **record, **layers}
+
+
+def _section(document: dict[str, Any], keys: Sequence[str]) -> dict[str, Any]:
+    found = document
+    for key in keys:
+        found = found.setdefault(key, {})
+    return found
+
+
+def _yaml_text(document: Mapping[str, object]) -> str:
+    yaml = YAML(pure=True)
+    yaml.Representer = _Representer
+    yaml.width = _LINE_MAX
+    yaml.indent(sequence=4, offset=2)
+    stream = io.StringIO()
+    yaml.dump(document, stream)
+    return re.sub(r"\n(?=\S)", "\n\n", stream.getvalue())
 
 
 class _Representer(RoundTripRepresenter):
@@ -127,7 +166,7 @@ class _Representer(RoundTripRepresenter):
 
 
 def as_written(section: Section, key: str) -> object:
-    """A value of the project, for `compose.yaml`. Its variables stay variables, since they may be secret."""
+    """A value of the project, for `generated.yaml`. Its variables stay variables, since they may be secret."""
     value = section[key]
     if key in section.places and (template := section.at(key).template):
         return template
