@@ -213,7 +213,7 @@ def test_a_file_in_a_subfolder_extends_the_usual_one(secrets: Secrets) -> None:
 def test_dropping_a_mount_keeps_the_others(secrets: Secrets, mount: str) -> None:
     files = web(f"volumes: [./src:/src, {mount}]", "volumes: {data: }") | {".env": "A=x", "src/a.py": ""}
     stack = added(secrets, files, "--mount", "src=code")
-    file = Path("stacks/shop/compose.yaml")
+    file = Path("stacks/shop/generated.yaml")
     assert ("A" in file.read_text()) == ("A" in mount)
     file.write_text(web(f"volumes: [{mount}]", "volumes: {data: }\nx-skep: {compose: true}")["compose.yaml"])
     assert stack.contents == read_stacks(secrets.folder, secrets)[0].stack.contents
