@@ -6,6 +6,11 @@ BUILDS_FILE = "builds.json"
 STACKS = "stacks"
 SECRETS = "secrets"
 
+COPIES_FILE = "skep-copies.json"
+"""In a stack's folder: the record of the files that `skep add` has copied from a project."""
+GENERATED_FILE = "generated.yaml"
+"""In a stack's folder: the corrections of a project's files, which each `skep add --update` writes anew."""
+
 SUFFIX = ".age"
 """The suffix of a secret's file."""
 

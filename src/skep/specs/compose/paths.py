@@ -87,6 +87,12 @@ class _Use:
         return replace(self, mount=mount, path=f"{self.path}/{name}", folder=self.path)
 
 
+def stack_path(source: str, directory: str) -> str:
+    """An absolute path as it is written from the stack's folder, such as `./uploads`."""
+    path = posixpath.relpath(source, directory)
+    return path if path.split("/")[0] in (".", "..") else f"./{path}"
+
+
 def replace_paths(namespace: Namespace, folder: StackFolder, files: Files) -> tuple[ImpliedVolume, ...]:
     """Replace each mount of a path in the project, in place. A mount with an error becomes a volume."""
     replacer = _Replacer(namespace, folder, files)
@@ -129,8 +135,7 @@ class _Replacer:
             if RELATIVE not in mount:
                 service["volumes"].append(mount)
                 continue
-            path = posixpath.relpath(mount["source"], self._folder.directory)
-            self._add(_Use(service, mount, path if path.split("/")[0] in (".", "..") else f"./{path}", targets))
+            self._add(_Use(service, mount, stack_path(mount["source"], self._folder.directory), targets))
         return service
 
     def _add(self, use: _Use) -> None:
