@@ -46,14 +46,16 @@ _QUOTED_RUNS = {
 _INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Node:
-    """A YAML value. Aliases share the content of their anchor.
+    """A YAML value. Aliases share the content of their anchor, so it has no `repr` that would expand them.
 
     line: for a value in a mapping, the line of its key.
     plain: written without quotes, so YAML may take it for a number.
     template: the text as written, if variables changed it.
     invalid: an error has been reported for this value.
+    span: the indexes of the value's text, from its anchor or tag. Only a scalar in quotes or in a block has its true
+        end.
     """
 
     value: "str | list[Node] | dict[str, Node] | None"
@@ -62,6 +64,16 @@ class Node:
     tag: str = ""
     template: str = ""
     invalid: bool = False
+    span: tuple[int, int] = (0, 0)
+
+
+def scalars_in(node: Node | None) -> list[str]:
+    """The texts of a scalar, or of a list's own scalars.
+
+    Never print or flatten a nested value: with aliases, twelve lines can stand for billions of values.
+    """
+    items = node.value if node and isinstance(node.value, list) else [node]
+    return [item.value for item in items if item and isinstance(item.value, str)]
 
 
 def parse(text: str, file: str, report: Report) -> Node | None:
@@ -249,13 +261,14 @@ class _TreeBuilder:
             node = Node(self._items(place, depth + 1), place.line, tag=tag)
         else:
             node = Node(self._entries(place, depth + 1), place.line, tag=tag)
+        node.span = (event.start_mark.index, event.end_mark.index)
         if event.anchor:
             self._anchors[event.anchor] = node
         return node
 
     def _alias(self, anchor: str, place: Place) -> Node:
         if node := self._anchors.get(anchor):
-            return Node(node.value, place.line, node.plain, node.tag, invalid=node.invalid)
+            return Node(node.value, place.line, node.plain, node.tag, invalid=node.invalid, span=node.span)
         hint = self._report.suggest(anchor, self._anchors) or "; put a value that starts with * in quotes"
         self._report.error(place, f"the alias has no anchor above it{hint}")
         return Node({}, place.line, invalid=True)
