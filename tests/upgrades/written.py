@@ -230,6 +230,8 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({"x-skep": {"domain": "shop.example.org/media", "port": 80}}),
     stack_file({"x-skep": {"domain": ["api.example.org", "Example.org/API/v1.0/"], "port": 80}}),
     stack_file({"restart": "on-failure", "stop_grace_period": "5m", "x-skep": DOMAIN}),
+    stack_file({}, **{"x-skep": {"unsaved": "block"}}),
+    stack_file({"x-skep": {"unsaved": "ignore"}}, **{"x-skep": {"unsaved": "block"}}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`.
 

@@ -35,6 +35,9 @@ LeftField = Literal["image", "replicas"]
 Overlap = Literal["skip", "allow", "replace"]
 """What a due time does while an earlier run is active: nothing, start beside it, or end it and start."""
 
+Unsaved = Literal["warn", "block", "ignore"]
+"""What skep does about a database that a container keeps outside its volumes."""
+
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
@@ -66,6 +69,7 @@ class ServiceOptions:
     image_check: it has a domain, and relies on the `HEALTHCHECK` of its built image.
     own_start_period: its file writes a `start_period` that equals the default, so the body cannot tell them apart.
     request_alerts: failing requests to its domains are a problem.
+    unsaved: with `warn`, a database outside its volumes is a problem. With `block`, skep also refuses to delete it.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -98,6 +102,7 @@ class ServiceOptions:
     image_check: bool = False
     own_start_period: bool = False
     request_alerts: bool = True
+    unsaved: Unsaved = "warn"
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -68,6 +68,8 @@ def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = No
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
     if options.database:
         shown["Database"] = options.database
+    if options.unsaved != "warn":
+        shown["Unsaved"] = options.unsaved
     if options.dump_of:
         shown["DumpOf"] = options.dump_of
     return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}

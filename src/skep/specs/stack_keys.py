@@ -87,6 +87,7 @@ _FIELDS = {
     "x-skep.schedule": ("Schedule",),
     "x-skep.timeout": ("Timeout",),
     "x-skep.timezone": ("Timezone",),
+    "x-skep.unsaved": ("Unsaved",),
     "x-skep.url": ("URL",),
     "x-skep.verify": ("Verify",),
 }

@@ -26,6 +26,7 @@ from skep.model.stack import (
     StackContents,
     StackData,
     StackService,
+    Unsaved,
 )
 from skep.specs.backup_policy import BackupPart, StackBackupPart
 from skep.specs.domains import domain_fault, middleware_fault, redirect_fault
@@ -89,6 +90,7 @@ class OptionsPart(Properties):
     image_check: bool = False
     own_start_period: bool = False
     request_alerts: bool = True
+    unsaved: Unsaved = "warn"
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -34,6 +34,13 @@ def without_request_alerts_key(stack: FolderStack) -> FolderStack:
     return _with_contents(stack, replace(contents, services=services))
 
 
+def without_unsaved_key(stack: FolderStack) -> FolderStack:
+    """The stack for a server before 0.8, which looks for no databases outside volumes."""
+    contents = stack.spec.contents
+    services = tuple(replace(one, options=replace(one.options, unsaved="warn")) for one in contents.services)
+    return _with_contents(stack, replace(contents, services=services))
+
+
 def without_every(stack: FolderStack) -> FolderStack:
     """The stack for a server before 0.7, which takes no frequent backups."""
     contents = stack.spec.contents
@@ -45,6 +52,7 @@ REWRITES = {
     ".Options.Compose": without_compose_key,
     ".Options.OwnStartPeriod": without_own_start_periods,
     ".Options.RequestAlerts": without_request_alerts_key,
+    ".Options.Unsaved": without_unsaved_key,
     "Backup.Every": without_every,
 }
 """By the end of a refused field's path, the rewrite that takes it out."""

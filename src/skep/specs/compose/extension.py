@@ -3,7 +3,7 @@
 from typing import get_args
 
 from skep.model.json import JsonObject
-from skep.model.stack import LeftField, Overlap, ServiceOptions
+from skep.model.stack import LeftField, Overlap, ServiceOptions, Unsaved
 from skep.specs.compose import backups, domains, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
@@ -18,7 +18,14 @@ def _labels(word: str) -> str:
 
 
 ON_FILE = {
-    EXTENSION: record({"schedule": scalar(_labels), "backup": backups.STACK_BACKUP, "compose": scalar(scalars.boolean)})
+    EXTENSION: record(
+        {
+            "schedule": scalar(_labels),
+            "backup": backups.STACK_BACKUP,
+            "compose": scalar(scalars.boolean),
+            "unsaved": choice(*get_args(Unsaved)),
+        }
+    )
 }
 ON_SERVICE = {
     EXTENSION: record(
@@ -30,6 +37,7 @@ ON_SERVICE = {
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
+            "unsaved": choice(*get_args(Unsaved)),
             **domains.KEYS,
             **urls.KEYS,
             **dumps.KEYS,
@@ -54,6 +62,7 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
         whiles=backups.whiles(mounted, namespace),
         compose=namespace.report.has_compose_key,
         own_start_period=OWN_START_PERIOD in service,
+        unsaved=own.get("unsaved") or namespace.project.section(EXTENSION).get("unsaved") or "warn",
     )
     options = dumps.with_commands(options, service, mounted, namespace)
     options = dumps.with_database(options, service, body, namespace)
