@@ -13,14 +13,14 @@ from skep.settings import SETTINGS
 from tests.cli.shell import run_skep
 
 CLIENT_OPTIONS = {one.name for one in CONNECTION}
-REPLACEABLE = {"wait": ["web"], "init": ["prod", "admin@192.0.2.11"]}
+REPLACEABLE = {"wait": ["web"], "add": ["shop", "."], "init": ["prod", "admin@192.0.2.11"]}
 """Arguments that are required unless an option replaces them."""
 
 
 @pytest.mark.parametrize("row", COMMANDS, ids=lambda row: row.name)
 def test_every_function_takes_the_values_of_its_row(row: Command) -> None:
     words = [word for one in row.parameters if one.required for word in _words(one)]
-    found, values = parser.read([*row.path, *(words or REPLACEABLE.get(row.name, ()))])
+    found, values = parser.read([*row.path, *(REPLACEABLE.get(row.name, words))])
     own = {name: value for name, value in values.items() if not row.client or name not in CLIENT_OPTIONS}
     signature(row.load()).bind(*["client"] * row.client, **row.fixed, **own)
     assert found is row
