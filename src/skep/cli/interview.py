@@ -10,7 +10,7 @@ from typing import TypeVar
 from skep.cli.errors import CommandError
 from skep.cli.output import plain, tell
 from skep.cli.question import can_ask
-from skep.installation.projects.questions import Answers, MountKind, Question
+from skep.installation.projects.questions import NO_DATA, Answers, MountKind, Question, container_folder
 from skep.model.errors import Fault, InvalidError
 from skep.specs.compose.domains import PORT_MAX
 from skep.specs.domains import domain_with_path
@@ -40,7 +40,15 @@ def flag_answers(
     if (service or port) and not domain:
         raise CommandError("--service and --port say where a domain leads: pass --domain too")
     chosen = tuple(_located(file, directory) for file in files)
-    return Answers(chosen, _mount_kinds(mounts), _domain(domain), service or "", port or 0, tuple(data))
+    return Answers(
+        files=chosen,
+        mounts=_mount_kinds(mounts),
+        domain=_domain(domain),
+        service=service or "",
+        port=port or 0,
+        data=_data_folders(data),
+        has_no_data=NO_DATA in data,
+    )
 
 
 def _located(file: str, directory: str) -> str:
@@ -66,6 +74,24 @@ def _mount_kinds(words: Sequence[str]) -> dict[str, MountKind]:
         if kinds.setdefault(posixpath.normpath(path), MountKind(kind)) != kind:
             raise CommandError(f"--mount gives {path} two kinds")
     return kinds
+
+
+def _data_folders(words: Sequence[str]) -> dict[str, tuple[str, ...]]:
+    if NO_DATA in words and set(words) != {NO_DATA}:
+        raise CommandError(f"--data {NO_DATA} stands alone. For one service, write --data SERVICE:{NO_DATA}")
+    folders: dict[str, tuple[str, ...]] = {}
+    for word in (word for word in words if word != NO_DATA):
+        service, _, path = word.partition(":")
+        if not service or not path:
+            raise CommandError(f"--data takes SERVICE:PATH, such as web:/data, or {NO_DATA}, not {plain(word)}")
+        try:
+            added = () if path == NO_DATA else (container_folder(path),)
+        except ValueError as error:
+            raise CommandError(f"--data: {plain(str(error))}") from error
+        if service in folders and bool(folders[service]) != bool(added):
+            raise CommandError(f"--data gives {plain(service)} both a folder and {NO_DATA}")
+        folders[service] = (*folders.get(service, ()), *added)
+    return folders
 
 
 def interview(plan: Callable[[Answers], Result | list[Question]], answers: Answers) -> Result:

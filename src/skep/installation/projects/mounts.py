@@ -1,12 +1,13 @@
 """Decides what becomes of the paths that a project's services mount."""
 
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
 from skep.installation.projects.project import Project, escaped
-from skep.installation.projects.questions import Flag, MountKind, Question
+from skep.installation.projects.questions import Answers, Flag, MountKind, Question
 from skep.model.databases import is_within
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.folder import ENV_FILE
@@ -22,32 +23,74 @@ _MEANINGS = "Is it code (the mount is dropped), settings (copied, read-only) or 
 _SHORT_KEYS = {"type", "source", "target", "read_only"}
 
 
-def mount_questions(project: Project, kinds: Kinds) -> list[Question]:
-    """A question for each mounted folder with files. Raises RefusedError for an answer that suits no mount."""
-    uses: dict[str, list[str]] = {}
+def mounted_paths(project: Project) -> dict[str, list[tuple[str, Section]]]:
+    """The services that mount each path of the project, with their mounts."""
+    uses: dict[str, list[tuple[str, Section]]] = {}
     for name, service in project.services.items():
         for mount in (mount for mount in service.get("volumes", ()) if RELATIVE in mount):
-            uses.setdefault(mount["source"], []).append(f"{name} at {mount.get('target')}")
-    sources = {project.files.relative(source): source for source in uses}
-    for path, kind in kinds.items():
+            uses.setdefault(project.files.relative(mount["source"]), []).append((name, mount))
+    return uses
+
+
+def settle_mounts(project: Project, answers: Answers, stored: Answers) -> Answers:
+    """Add the decisions that are stored or inferred. Raises RefusedError for a new answer that suits no mount.
+
+    A stored decision outranks the project's folder, because each clone has other untracked files.
+    """
+    files = project.files
+    sources = {path: uses[0][1]["source"] for path, uses in mounted_paths(project).items()}
+    for path, kind in answers.mounts.items():
         if path not in sources:
             raise RefusedError(f"{Flag.MOUNT}: no service mounts {path}{did_you_mean(path, sources)}")
-        if kind is MountKind.DATA and project.files.below(sources[path]) is None:
-            raise RefusedError(f"{Flag.MOUNT}: {path} is a file, and only a folder can become a volume")
-        if kind is MountKind.SETTINGS and project.files.below(sources[path]) == []:
-            raise RefusedError(f"{Flag.MOUNT}: {path} has no files to copy")
-    return [
-        Question(Flag.MOUNT, f"`{path}` is mounted in {', '.join(uses[source])}. {_MEANINGS}", tuple(MountKind), path)
-        for path, source in sources.items()
-        if path not in kinds and project.files.below(source)
-    ]
+        if fault := _kind_fault(kind, files.below(sources[path])):
+            raise RefusedError(f"{Flag.MOUNT}: {path} {fault}")
+    kinds = {
+        path: kind
+        for path, kind in {**stored.mounts, **answers.mounts}.items()
+        if path in sources and not _kind_fault(kind, files.below(sources[path]))
+    }
+
+    def is_empty(path: str) -> bool:
+        found = files.below(sources[path])
+        return found is not None and (not found or path in stored.empty_folders)
+
+    def keeps_dotenv(path: str) -> bool:
+        if stored.mounts.get(path) is MountKind.CODE:
+            return path in stored.dotenv_mounts
+        dotenv = posixpath.join(sources[path], ENV_FILE)
+        return files.below(dotenv) is None and bool(files.content(dotenv))
+
+    return replace(
+        answers,
+        mounts=kinds,
+        empty_folders=tuple(path for path in sources if path not in kinds and is_empty(path)),
+        dotenv_mounts=tuple(path for path in sources if kinds.get(path) is MountKind.CODE and keeps_dotenv(path)),
+    )
 
 
-def take_mounts(draft: Draft, kinds: Kinds) -> None:
+def _kind_fault(kind: MountKind, found: Sequence[str] | None) -> str:
+    """Why a path with these files cannot be of a kind, or ""."""
+    if kind is MountKind.DATA and found is None:
+        return "is a file, and only a folder can become a volume"
+    if kind is MountKind.SETTINGS and found == []:
+        return "has no files to copy"
+    return ""
+
+
+def mount_questions(project: Project, answers: Answers) -> Iterator[Question]:
+    """A question for each mounted folder with files that the settled answers leave open."""
+    for path, uses in mounted_paths(project).items():
+        is_file = project.files.below(uses[0][1]["source"]) is None
+        if not is_file and path not in answers.mounts and path not in answers.empty_folders:
+            places = ", ".join(f"{service} at {mount.get('target')}" for service, mount in uses)
+            yield Question(Flag.MOUNT, f"`{path}` is mounted in {places}. {_MEANINGS}", tuple(MountKind), path)
+
+
+def take_mounts(draft: Draft, answers: Answers) -> None:
     """Copy the mounted settings, and correct the `volumes` of the services. Raises RefusedError."""
     for name, service in draft.project.services.items():
         mounts = service.get("volumes", ())
-        corrected = [entry for mount in mounts for entry in _corrected(draft, name, mount, kinds)]
+        corrected = [entry for mount in mounts for entry in _corrected(draft, name, mount, answers)]
         if corrected != [_entry(draft, mount) for mount in mounts]:
             draft.section("services", name)["volumes"] = Override(corrected)
     for name, service in draft.project.document.section("disabled").items():
@@ -55,21 +98,24 @@ def take_mounts(draft: Draft, kinds: Kinds) -> None:
             draft.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
 
 
-def _corrected(draft: Draft, service: str, mount: Section, kinds: Kinds) -> list[object]:
+def _corrected(draft: Draft, service: str, mount: Section, answers: Answers) -> list[object]:
     """The entries that replace a mount."""
     if RELATIVE not in mount:
         return [_entry(draft, mount)]
     project = draft.project
     path = project.files.relative(mount["source"])
+    kinds = answers.mounts
+    if path in answers.empty_folders:
+        return [_entry(draft, mount)]
     if kinds.get(path) is MountKind.CODE:
-        return _drop_code(draft, service, mount)
+        return _drop_code(draft, service, mount, keeps_dotenv=path in answers.dotenv_mounts)
     if kinds.get(path) is MountKind.DATA:
         draft.section("volumes", path_key(draft.place(mount["source"])))
         return [_entry(draft, mount)]
     return _take_settings(draft, service, mount, kinds)
 
 
-def _drop_code(draft: Draft, service: str, mount: Section) -> list[object]:
+def _drop_code(draft: Draft, service: str, mount: Section, *, keeps_dotenv: bool) -> list[object]:
     """Warn of the losses, and return a mount of the folder's `.env`, which many programs read themselves."""
     project = draft.project
     target = mount.get("target", "")
@@ -80,9 +126,8 @@ def _drop_code(draft: Draft, service: str, mount: Section) -> list[object]:
         loss = f"each release deletes the files that a service writes in {target} outside a volume"
         draft.warnings.append(f"{loss}, such as uploads or an SQLite database. If there are any, mount a volume")
     dotenv = posixpath.join(mount["source"], ENV_FILE)
-    is_file = project.files.below(dotenv) is None
     is_env_file = any(source["path"] == dotenv for source in project.env_files[service])
-    if is_env_file or not is_file or not project.files.content(dotenv):
+    if is_env_file or not keeps_dotenv:
         return []
     return _take_settings(draft, service, Section(mount.place, source=dotenv, target=f"{target}/{ENV_FILE}"), {})
 
