@@ -16,11 +16,10 @@ from pathlib import Path
 from skep.installation.checkout import git_output
 from skep.installation.folder import display_path
 from skep.model.errors import Fault
+from skep.model.folder import COPIES_FILE
 from skep.specs.compose.folder import FolderStack
 from skep.specs.compose.host import FILE_BYTES_MAX
-
-COPIES_FILE = "skep-copies.json"
-GENERATED_FILE = "generated.yaml"
+from skep.system.files import read_limited
 
 _DIGEST_CHARACTERS = 8
 
@@ -51,11 +50,19 @@ def encode_origins(origins: Mapping[str, Origin]) -> bytes:
     return f"{json.dumps(entries, indent=2)}\n".encode()
 
 
+def read_origins(home: Path) -> dict[str, Origin]:
+    """The record in a stack's folder. Empty if it is missing or unreadable."""
+    try:
+        return _decode_origins(read_limited(home / COPIES_FILE))
+    except (OSError, ValueError, TypeError):
+        return {}
+
+
 def outdated_copies(root: Path, stack: FolderStack) -> Iterator[Fault]:
     """A warning for each copy that the stack reads, and whose original has changed. `root` is the installation."""
     home = posixpath.dirname(stack.file)
     try:
-        origins = _decode_origins((root / home / COPIES_FILE).read_bytes())
+        origins = _decode_origins(read_limited(root / home / COPIES_FILE))
     except FileNotFoundError:
         return
     except (OSError, ValueError, TypeError):

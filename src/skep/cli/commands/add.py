@@ -5,7 +5,6 @@ from functools import partial
 from skep.cli.commands.secrets import announce_format
 from skep.cli.interview import flag_answers, interview
 from skep.cli.output import plain, say, tell
-from skep.installation.copies import GENERATED_FILE
 from skep.installation.folder import Folder, display_path
 from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, plan_addition
 from skep.installation.projects.disk import open_project
@@ -14,6 +13,7 @@ from skep.installation.projects.stack_folder import find_destination, write_draf
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
 from skep.model.durations import duration_text
+from skep.model.folder import GENERATED_FILE
 from skep.specs.compose.bodies import is_external
 
 

@@ -12,16 +12,18 @@ from ruamel.yaml import YAML
 from ruamel.yaml.nodes import Node
 from ruamel.yaml.representer import RoundTripRepresenter
 
-from skep.installation.copies import COPIES_FILE, GENERATED_FILE, Origin, digest_of, encode_origins
+from skep.installation.copies import Origin, digest_of, encode_origins
 from skep.installation.projects.project import Project, escaped
 from skep.model.errors import RefusedError
-from skep.model.folder import SECRETS, SUFFIX
+from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, SUFFIX
 from skep.specs.compose.folder import FILE_NAMES
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.yaml_tree import OVERRIDE
 
 STACK_FILE = FILE_NAMES[0]
 
+_SETTINGS = {"compose": True, "unsaved": "block"}
+"""The `x-skep` of every new stack."""
 _STEM_MAX = 60
 """Leaves room for a number in a secret's name."""
 _LINE_MAX = 4096
@@ -70,7 +72,7 @@ class Draft:
         self.secrets: dict[str, bytes] = {}
         self.origins: dict[str, str] = {}
         self.document: dict[str, Any] = {}
-        self.own_document: dict[str, Any] = {EXTENSION: {"compose": True}, "include": [f"./{GENERATED_FILE}"]}
+        self.own_document: dict[str, Any] = {EXTENSION: dict(_SETTINGS), "include": [f"./{GENERATED_FILE}"]}
         self.passwords: dict[str, str] = {}
         self.samples: list[str] = []
         self.warnings: list[str] = []

@@ -4,7 +4,7 @@ import errno
 import json
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -37,6 +37,8 @@ class ProjectFiles:
     read: as in `Host`. It refuses a file outside of `root`, unless the user has named it.
     below: the first files in a folder and its folders, or None for a file. A missing folder has none.
     is_ignored: whether the project's git ignores a file.
+    search: all files in a folder and its folders, without those of git, packages and caches.
+    is_sqlite: whether a file of any size is an SQLite database.
     """
 
     root: str
@@ -44,6 +46,8 @@ class ProjectFiles:
     read: Callable[[str], bytes]
     below: Callable[[str], Sequence[str] | None]
     is_ignored: Callable[[str], bool]
+    search: Callable[[str], Iterable[str]] = lambda _: ()
+    is_sqlite: Callable[[str], bool] = lambda _: False
 
     def relative(self, path: str) -> str:
         return posixpath.relpath(path, self.root)

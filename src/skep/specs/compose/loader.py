@@ -15,6 +15,7 @@ from skep.specs.compose.env_files import (
 )
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
+from skep.specs.compose.overrides import Overridden
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
 from skep.specs.compose.schema import STACK_FILE
 from skep.specs.compose.service_files import ServiceFiles
@@ -59,6 +60,7 @@ class Loader:
         """The entries of `env_file` that were read for each service, in order."""
         self.dotenv_files: set[str] = set()
         """The paths at which variables were sought for the stack and its includes."""
+        self.overridden = Overridden()
 
     def load(self, names: Sequence[str], env_files: Sequence[str], stack: str | None) -> Section:
         """The merged project. Services outside of the active profiles are moved to its section `disabled`."""
@@ -176,8 +178,9 @@ class Loader:
         for definition in (*document.section("configs").values(), *document.section("secrets").values()):
             if "environment" in definition:
                 definition["variable_value"] = scope.variables.get(definition["environment"], definition.place)
-        overrides = set(services) if self._report.has_compose_key else set()
-        new_env_files = {name for name in overrides if "env_file" in services[name].replaced}
+        kinds = ("services", "volumes") if self._report.has_compose_key else ()
+        overrides = {kind: set(document.section(kind)) for kind in kinds}
+        new_env_files = {name for name in overrides.get("services", ()) if "env_file" in services[name].replaced}
         parent = replace(scope, parents=(*scope.parents, path), new_env_files=scope.new_env_files | new_env_files)
         for entry in document.pop("include", ()):
             self._include(document, entry, parent, overrides)
@@ -204,10 +207,10 @@ class Loader:
         document: Section | None = context.read(STACK_FILE, root, Place(file, root.line))
         return document
 
-    def _include(self, document: Section, entry: Section, parent: _Scope, overrides: set[str]) -> None:
+    def _include(self, document: Section, entry: Section, parent: _Scope, overrides: Mapping[str, set[str]]) -> None:
         """Load an entry of `include`, and add its services and objects to the document.
 
-        overrides: the document's own services that may still be merged over an included one of their name.
+        overrides: the document's own services and volumes that may still be merged over an included one of their name.
         """
         if not entry["path"]:
             return
@@ -226,11 +229,13 @@ class Loader:
                     ours.put(name, definition, place)
                 elif ours[name] == definition:
                     continue
-                elif kind == "services" and name in overrides:
-                    overrides.remove(name)
-                    ours[name] = ComposeMerger(self._report).service(definition, ours[name])
                 elif kind != "services" and name in ours.replaced and self._report.has_compose_key:
                     continue
+                elif name in overrides.get(kind, ()):
+                    overrides[kind].remove(name)
+                    if kind == "services":
+                        self.overridden.note_mounts(name, definition, ours[name])
+                    ours[name] = ComposeMerger(self._report).service(definition, ours[name])
                 else:
                     self._report.error(ours.at(name), f"is also defined at {place.file}:{place.line}; rename one")
 
@@ -282,6 +287,8 @@ class Loader:
         """Fill in each service's `environment` and `labels` from its files, in place."""
         services = document.section("services")
         for name, written in services.items():
+            if name in scope.new_env_files:
+                self.overridden.env_files[name] += written.get("env_file", ())
             service = written.without("env_file") if name in scope.new_env_files else written
             self.env_files.setdefault(name, []).extend(service.get("env_file", ()))
             services[name] = self._service_files.filled(service, scope.variables, is_enabled=self._is_enabled(service))
