@@ -5,12 +5,13 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from skep.installation.projects.draft import Draft, Override, as_written
+from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.bodies import is_external
-from skep.specs.compose.env_edits import LiteralText
+from skep.specs.compose.env_edits import EnvText, LiteralText
 from skep.specs.compose.env_files import Entry, parse_dotenv, parse_literal
 from skep.specs.compose.paths import PRIVATE_KEY
 from skep.specs.compose.report import Report
@@ -32,12 +33,11 @@ def is_confidential(project: Project, path: str, content: bytes, target: str = "
 def take_files(draft: Draft) -> None:
     """Copy or encrypt all files but the mounted ones. Raises RefusedError or InvalidError."""
     project = draft.project
+    replacement = replace_passwords(draft, _dotenv_variables(project))
     for path, content in project.texts.items():
-        if path == project.dotenv:
-            draft.secrets[draft.name + ENV_SECRET] = content
-            draft.origins[draft.name + ENV_SECRET] = project.files.relative(path)
-        elif path not in project.variable_files:
-            draft.copy(path, content)
+        if path not in project.variable_files:
+            draft.copy(path, replacement.texts.get(path, content))
+    _take_dotenv(draft, replacement.variables)
     in_place = [project.dotenv] if draft.place(project.dotenv) == f"./{ENV_FILE}" else []
     for service, sources in project.env_files.items():
         if any(source["path"] not in in_place for source in sources):
@@ -46,6 +46,31 @@ def take_files(draft: Draft) -> None:
         for key, definition in project.document.section(kind).items():
             if "file" in definition and not is_external(definition):
                 _take_object(draft, kind, key, definition)
+
+
+def _take_dotenv(draft: Draft, added: Mapping[str, str]) -> None:
+    """Encrypt the project's `.env`, with the variables that stand for the passwords of the copies."""
+    project = draft.project
+    name = draft.name + ENV_SECRET
+    if project.dotenv in project.texts:
+        draft.secrets[name] = project.texts[project.dotenv]
+        draft.origins[name] = project.files.relative(project.dotenv)
+    if added:
+        draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added))
+        draft.origins.setdefault(name, "the passwords of the copies")
+
+
+def _appended(content: bytes, lines: str) -> bytes:
+    text = decode(content)
+    line_end = "\r\n" if "\r\n" in text else "\n"
+    separator = line_end if text and not text.endswith("\n") else ""
+    return (text + separator + lines.replace("\n", line_end)).encode()
+
+
+def _dotenv_variables(project: Project) -> dict[str, str]:
+    variables: dict[str, str] = {}
+    list(parse_dotenv(_text(project, project.dotenv), ENV_FILE, {}, variables, Report(as_compose=True)))
+    return variables
 
 
 def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None:
@@ -70,9 +95,7 @@ def _env_files(draft: Draft, service: str) -> Iterator[object]:
     """The entries of a service's `env_file`. A secret is read literally, so its quotes and variables are resolved."""
     project = draft.project
     report = Report(as_compose=True)
-    variables: dict[str, str] = {}
-    list(parse_dotenv(_text(project, project.dotenv), ENV_FILE, {}, variables, report))
-    variables[PROJECT_NAME] = draft.name
+    variables = _dotenv_variables(project) | {PROJECT_NAME: draft.name}
     known = _own_variables(project, service) | variables
     found: dict[str, str] = {}
     for source in project.env_files[service]:
@@ -86,7 +109,8 @@ def _env_files(draft: Draft, service: str) -> Iterator[object]:
         if path == project.dotenv:
             yield {**source, "path": ENV_FILE}
         elif path in project.texts:
-            yield {"path": draft.encrypt(path, _literal(entries, variables, name)), "format": "raw"}
+            secret = draft.encrypt(path, _literal(entries, variables, name), env_file_of=service)
+            yield {"path": secret, "format": "raw"}
         else:
             yield {**source, "path": escaped(draft.place(path))}
 
