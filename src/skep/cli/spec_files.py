@@ -77,7 +77,7 @@ def _bytes(name: str) -> bytes:
         if sys.stdin is None:
             raise CommandError(f"can't read {STDIN}: it is closed")
         return read_stream(sys.stdin.buffer, STDIN)
-    return read_limited(Path(name))
+    return read_limited(Path(name), may_be_pipe=True)
 
 
 # --- Stacks among the files

@@ -27,7 +27,7 @@ from skep.specs.compose.folder import OUTSIDE
 from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host, StackFolder
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
-from skep.system.files import read_limited
+from skep.system.files import open_input, read_limited
 
 # Compose looks for its file and for its override file in different orders.
 _COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -52,7 +52,7 @@ def load_stack(
 
     def read(path: str) -> bytes:
         if path != STDIN:
-            with Path(path).open("rb") as file:
+            with open_input(Path(path), may_be_pipe=_is_named(path, [*paths, *env_files])) as file:
                 return file.read(FILE_BYTES_MAX + 1)
         if sys.stdin is None:
             raise OSError(errno.EBADF, "it is closed")
@@ -86,6 +86,11 @@ def load_stack(
     for warning in filter(stack.is_general, stack.warnings):
         _warn(str(warning), stack.severity(warning))
     return stack
+
+
+def _is_named(path: str, arguments: Sequence[str]) -> bool:
+    """Whether a path is on the command line, or is a stream of this process, as `/dev/stdin` and `<(…)` are."""
+    return path.startswith(("/dev/", "/proc/")) or os.path.realpath(path) in map(os.path.realpath, arguments)
 
 
 def _stack_folder(file: str) -> StackFolder | None:

@@ -13,7 +13,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, 
 from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.specs.compose.folder import FolderFiles, FolderStack, read_folder
 from skep.specs.stack import request_text
-from skep.system.files import unreadable
+from skep.system.files import open_input, unreadable
 
 
 def encrypt_env(secrets: Secrets, stack: str, *, replace: bool) -> Path | None:
@@ -56,10 +56,10 @@ def env_path(folder: Folder, stack: str) -> Path:
     return folder.stacks_path / stack / ENV_FILE
 
 
-def plain_content(path: Path) -> bytes:
+def plain_content(path: Path, *, may_be_pipe: bool = False) -> bytes:
     """The bytes of a plain `.env`. Raises RefusedError if it is unreadable, or too large for a secret."""
     try:
-        with path.open("rb") as file:
+        with open_input(path, may_be_pipe=may_be_pipe) as file:
             content = file.read(VALUE_BYTES_MAX + 1)
     except OSError as error:
         raise RefusedError(unreadable("file", display_path(path), error)) from error

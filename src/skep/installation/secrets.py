@@ -209,7 +209,7 @@ def key_text(marker: Marker, environ: Mapping[str, str]) -> tuple[str, str]:
         return KEY_VARIABLE, text
     path = key_path(marker, environ)
     try:
-        return str(path), decode(read_limited(path), "replace")
+        return str(path), decode(read_limited(path, may_be_pipe=True), "replace")
     except OSError as error:
         raise RefusedError(
             f"{unreadable('key', str(path), error)}. Put your copy of the key of {marker.name} there, "

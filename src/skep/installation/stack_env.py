@@ -1,6 +1,7 @@
-"""Changes a stack's variables, after reading all stacks with the change."""
+"""Changes a stack's variables, after reading the stacks that use them with the change."""
 
-from collections.abc import Iterator, Mapping
+import os
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
 from skep.installation.folder import display_path, writing
@@ -9,6 +10,7 @@ from skep.installation.variable_files import DotEnv, VariableFile, other_files
 from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.specs.compose.env_edits import EnvText, needs_quotes
 from skep.specs.compose.folder import read_folder
+from skep.specs.compose.reader import Stack
 from skep.system.files import lock_folder
 
 Values = Mapping[str, str | None]
@@ -35,10 +37,17 @@ class EnvChange:
 
 
 class _Reading:
-    """All stacks of the folder, if the file had this content. Several stacks may read it."""
+    """The folder's stacks, or `only` some, if the file had this content.
 
-    def __init__(self, secrets: Secrets, file: VariableFile, content: bytes) -> None:
-        stacks, self.errors = read_folder(file.folder_with(secrets, content), secrets.folder.marker.name)
+    dependents: the stacks that another content may change. These read the file, or are invalid.
+    """
+
+    def __init__(
+        self, secrets: Secrets, file: VariableFile, content: bytes, only: Collection[str] | None = None
+    ) -> None:
+        stacks, self.errors = read_folder(file.folder_with(secrets, content), secrets.folder.marker.name, only=only)
+        self.dependents = {*self.errors, *(read.spec.name for read in stacks if _reads(read.stack, file))}
+        self.only = only
         self.results = {read.spec.name: (read.mark, read.stack.builds) for read in stacks}
         self.other_files = {read.spec.name: other_files(read.stack) for read in stacks}
         self.stack_files = {read.spec.name: read.file for read in stacks}
@@ -47,6 +56,12 @@ class _Reading:
     def arrivals(self, name: str) -> set[str]:
         """The values with which a variable reaches the stacks."""
         return {value for used, value in self._used if used == name}
+
+
+def _reads(stack: Stack, file: VariableFile) -> bool:
+    """Whether a stack reads the file, also through a link."""
+    root = file.folder.path
+    return os.path.realpath(root / file.name) in {os.path.realpath(root / name) for name in stack.files}
 
 
 def change_variables(secrets: Secrets, stack: str, values: Values, file: VariableFile | None = None) -> EnvChange:
@@ -65,7 +80,7 @@ def change_variables(secrets: Secrets, stack: str, values: Values, file: Variabl
         new = text.changed(values).encode()
         if len(new) > VALUE_BYTES_MAX:
             raise RefusedError(f"the variables of a stack may have at most {VALUE_BYTES_MAX} bytes, like each secret")
-        after = _Reading(secrets, file, new)
+        after = _Reading(secrets, file, new, {stack, *before.dependents})
         _refuse([error for name, errors in after.errors.items() if name not in before.errors for error in errors])
         _refuse(list(_arrival_errors(after, stack, values)))
         unused = [] if stack in after.errors else _unused(secrets, file, text, values, after)
@@ -126,7 +141,7 @@ def _unused(secrets: Secrets, file: VariableFile, text: EnvText, values: Values,
 
     def has_effect(names: list[str]) -> bool:
         without = text.changed({**values, **dict.fromkeys(names)}).encode()
-        return _Reading(secrets, file, without).results != after.results
+        return _Reading(secrets, file, without, after.only).results != after.results
 
     unreferenced = [name for name, value in values.items() if value is not None and not after.arrivals(name)]
     groups = [[name] for name in unreferenced if name.startswith("COMPOSE_")]

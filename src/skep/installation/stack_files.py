@@ -21,6 +21,7 @@ from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
 from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder, recorded_builds
 from skep.specs.compose.host import FILE_BYTES_MAX
+from skep.system.files import open_input
 
 
 class StackReader(Protocol):
@@ -148,7 +149,7 @@ def _read(folder: Folder, name: str) -> bytes:
     path = _real(folder.path / name)
     if not path.is_relative_to(_real(folder.path)):
         raise PermissionError(errno.EACCES, OUTSIDE)
-    with path.open("rb") as file:
+    with open_input(path) as file:
         return file.read(FILE_BYTES_MAX + 1)
 
 

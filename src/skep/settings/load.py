@@ -477,7 +477,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     overrides = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
     state_dir = _path(overrides.get("state_dir")) or default_state_dir(env, user)
     config = _path(overrides.get("config")) or state_dir / "skep.toml"
-    document, faults = read_document(config, named="config" in overrides)
+    document, faults = read_document(config, named="config" in overrides, may_be_pipe=True)
     given = _from_file(document, config, faults) | overrides
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     settings = _settings(given, words, state_dir, config, faults, Path.read_bytes)
@@ -573,10 +573,10 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
     return {row.name: Given(env[row.env], row.env) for row in _SINGLE if env.get(row.env)}
 
 
-def read_document(config: Path, *, named: bool) -> tuple[dict[str, Any], list[Fault]]:
+def read_document(config: Path, *, named: bool, may_be_pipe: bool = False) -> tuple[dict[str, Any], list[Fault]]:
     """The file's content, and its errors of form. Only a `named` file must exist."""
     try:
-        text = decode(read_limited(config))
+        text = decode(read_limited(config, may_be_pipe=may_be_pipe))
     except FileNotFoundError:
         return {}, [Fault("there is no such file", file=str(config))] if named else []
     except (OSError, UnicodeDecodeError) as error:

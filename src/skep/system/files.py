@@ -3,6 +3,7 @@
 import errno
 import fcntl
 import os
+import stat
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,9 +20,19 @@ READ_MIB_MAX = 16
 """The size of the API's largest request. No spec, setting or key is larger."""
 
 
-def read_limited(path: Path) -> bytes:
-    """The content of a user's file. Raises OSError, also if it is larger than READ_MIB_MAX."""
-    with path.open("rb") as file:
+def open_input(path: Path, *, may_be_pipe: bool = False) -> BinaryIO:
+    """Opens a user's file for reading. Raises OSError.
+
+    A named pipe without a writer would block for ever. So only a path that the user has just named `may_be_pipe`.
+    """
+    if not may_be_pipe and stat.S_ISFIFO(path.stat().st_mode):
+        raise OSError(errno.EINVAL, "it is a named pipe, not a file", str(path))
+    return path.open("rb")
+
+
+def read_limited(path: Path, *, may_be_pipe: bool = False) -> bytes:
+    """The content of a user's file. Raises OSError as `open_input` does, and if it is larger than READ_MIB_MAX."""
+    with open_input(path, may_be_pipe=may_be_pipe) as file:
         return read_stream(file, str(path))
 
 

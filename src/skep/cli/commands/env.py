@@ -115,7 +115,7 @@ def import_variables(stack: str, source: str, file_name: str) -> None:
 
 def _read_source(stack: str, source: str) -> bytes:
     if source != "-":
-        return plain_content(Path(source))
+        return plain_content(Path(source), may_be_pipe=True)
     if sys.stdin and sys.stdin.isatty():
         raise CommandError(f"standard input is a terminal. {import_advice(stack)}")
     return read_value("the file", command=f"skep env import {stack} -", raw=True)

@@ -5,6 +5,7 @@ import posixpath
 from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
+from functools import cache
 
 from skep.model.build_record import Records, decode_records
 from skep.model.defaults import Defaults
@@ -54,16 +55,21 @@ class FolderStack:
 
 
 def read_folder(
-    files: FolderFiles, cluster: str, guard: Callable[[str], AbstractContextManager[object]] = nullcontext
+    files: FolderFiles,
+    cluster: str,
+    guard: Callable[[str], AbstractContextManager[object]] = nullcontext,
+    *,
+    only: Collection[str] | None = None,
 ) -> tuple[list[FolderStack], dict[str, tuple[Fault, ...]]]:
     """The valid stacks, and the faults of the others by name. Raises InvalidError if they cannot be listed.
 
-    `guard` gets the place of each stack, and surrounds its reading.
+    `guard` gets the place of each stack, and surrounds its reading. `only` limits the reading to these stacks.
     """
+    files = replace(files, entries=cache(files.entries))  # each file of each stack is looked up among the secrets
     stacks: list[FolderStack] = []
     faults: dict[str, tuple[Fault, ...]] = {}
     names = _entries(files, STACKS) if STACKS in _entries(files, ".") else []
-    for name in names:
+    for name in (name for name in names if only is None or name in only):
         place = f"{STACKS}/{name}"
         stem, suffix = posixpath.splitext(name)
         try:

@@ -15,6 +15,7 @@ T = TypeVar("T")
 COMPOSE_KEY = "`x-skep: {compose: true}`"
 FAULTS_MAX = 200
 LISTED_LINES_MAX = 8
+FLOOD_LINES = 3
 QUOTED_MAX = 200
 SUGGESTION_WORK_MAX = 1_000_000
 """Pairs of characters to compare in search of similar names. Enough for a hundred misspelled keys."""
@@ -182,7 +183,7 @@ class Report:
 
     def abort(self, place: Place, message: str) -> NoReturn:
         """Stop reading, with this error and all earlier ones."""
-        raise InvalidError([*_by_line(self._errors), self._fault(place, message)])
+        raise InvalidError([*self._listed_errors(), self._fault(place, message)])
 
     def count(self, limit: Limit, amount: int, place: Place) -> None:
         """Count towards a limit, and abort if it is exceeded."""
@@ -199,15 +200,22 @@ class Report:
     def check(self) -> None:
         """Raise InvalidError if there are errors."""
         if self._errors:
-            raise InvalidError(self._listed(self._errors))
+            raise InvalidError(self._listed_errors())
 
     def warnings(self) -> tuple[Fault, ...]:
-        """The warnings, as users see them."""
-        return self._listed(self._warnings)
+        """The warnings, ordered by file and line. In a file that was written for Compose, equal ones are joined."""
+        return _joined(_by_line(self._warnings)) if self.has_compose_key else _by_line(self._warnings)
 
-    def _listed(self, faults: Iterable[Fault]) -> tuple[Fault, ...]:
-        """The faults, ordered by file and line. In a file that was written for Compose, equal ones are joined."""
-        return _joined(_by_line(faults)) if self.has_compose_key else _by_line(faults)
+    def _listed_errors(self) -> tuple[Fault, ...]:
+        return _joined(_by_line(self._errors)) if self.has_compose_key else without_floods(self._errors)
+
+
+def without_floods(faults: Iterable[Fault]) -> tuple[Fault, ...]:
+    """The faults by file and line, with one for all equal ones of a file that is wrong in many of its lines."""
+    ordered = _by_line(faults)
+    counts = Counter((fault.file, fault.message) for fault in ordered if not fault.path)
+    flood = {fault: None for fault in ordered if not fault.path and counts[fault.file, fault.message] > FLOOD_LINES}
+    return _by_line([*_joined(flood), *(fault for fault in ordered if fault not in flood)])
 
 
 def _joined(faults: Iterable[Fault]) -> tuple[Fault, ...]:
