@@ -2,7 +2,6 @@
 
 import pytest
 
-from skep.installation.projects.dockerfile import declared
 from skep.installation.projects.project import ProjectFiles, read_project
 from skep.installation.projects.questions import Answers, Flag, Question
 from skep.installation.projects.routing import Route, choose_route, find_listeners
@@ -31,9 +30,3 @@ def test_a_route_is_found_or_asked_for(services: str, expected: Route | Flag) ->
     project = read_project(files, ["compose.yaml"], "shop", OLD_DEFAULTS)
     route = choose_route(find_listeners(project), Answers(domain="shop.example.org"))
     assert (route.flag if isinstance(route, Question) else route) == expected
-
-
-@pytest.mark.parametrize(("target", "ports"), [("", ["1", "3", "4/tcp"]), ("dev", ["2"])])
-def test_only_the_built_stage_and_its_parents_count(target: str, ports: list[str]) -> None:
-    text = "FROM --platform=x a AS Base\nEXPOSE 1\nFROM b as dev\nEXPOSE 2\nFROM base\nexpose 3 \\\r\n# 9\n 4/tcp"
-    assert declared(text, "EXPOSE", target) == ports

@@ -4,6 +4,7 @@ import shlex
 from dataclasses import dataclass, replace
 
 from skep.installation.projects.draft import Draft
+from skep.installation.projects.images import stage_of
 from skep.installation.projects.mounts import mount_questions, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
@@ -14,7 +15,7 @@ from skep.installation.projects.project import (
     read_project,
 )
 from skep.installation.projects.questions import Answers, Question
-from skep.installation.projects.routing import Route, choose_route, declared_by_build, find_listeners
+from skep.installation.projects.routing import Route, choose_route, find_listeners
 from skep.model.defaults import Defaults
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE
@@ -82,7 +83,7 @@ def _add_lone_service(draft: Draft) -> None:
     """Give a Dockerfile's service the stack's variables, and a named volume for each `VOLUME`."""
     service = draft.section("services", LONE_SERVICE)
     service["env_file"] = [{"path": ENV_FILE, "required": False}]
-    for target in declared_by_build(draft.project, LONE_SERVICE, "VOLUME"):
+    for target in stage_of(draft.project, LONE_SERVICE).volumes:
         if "$" in target or not target.startswith("/"):
             continue
         draft.warnings.append(f"the VOLUME {target} keeps its files in each release: it must hold no code")

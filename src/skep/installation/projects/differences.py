@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.draft import Draft
-from skep.installation.projects.routing import Route, declared_by_build
+from skep.installation.projects.images import stage_of
+from skep.installation.projects.routing import Route
 from skep.model.domains import LOST_ROUTES
 from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
 from skep.planner.stacks.domains import gap_note
@@ -25,7 +26,7 @@ def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:
     """Each `VOLUME` of a build that has no mount. Compose passes its files on to a new container, unlike a Swarm."""
     for name, service in stack.project.section("services").items():
         mounted = {posixpath.normpath(mount["target"]) for mount in service.get("volumes", ()) if "target" in mount}
-        for target in declared_by_build(draft.project, name, "VOLUME"):
+        for target in stage_of(draft.project, name).volumes:
             if posixpath.normpath(target) not in mounted:
                 yield f"each release empties {target} of {name}, a VOLUME of its Dockerfile: mount a volume for data"
 

@@ -5,16 +5,15 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from skep.installation.projects.dockerfile import DOCKERFILE, declared
+from skep.installation.projects.images import stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers, Flag, Question
 from skep.model.database_images import is_data_store
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.images import repository
 from skep.model.user_text import decode
-from skep.specs.compose.host import absolute
 from skep.specs.compose.report import Report
-from skep.specs.compose.yaml_tree import Node, parse
+from skep.specs.compose.yaml_tree import Node, parse, scalars_in
 
 _TOOLS_AND_PROXIES = re.compile(
     r"adminer|phpmyadmin|pgadmin4?|mongo-express|redis-commander|redisinsight|flower|mail(?:hog|pit|dev|catcher)"
@@ -91,24 +90,12 @@ def find_listeners(project: Project) -> list[Listener]:
             Listener(
                 name,
                 _http_ports(labelled or named),
-                _http_ports(declared_by_build(project, name, "EXPOSE")),
+                _http_ports(stage_of(project, name).ports),
                 is_built=name in project.builds,
                 is_auxiliary=_is_auxiliary(service.get("image", "")),
             )
         )
     return listeners
-
-
-def declared_by_build(project: Project, service: str, instruction: str) -> list[str]:
-    """The arguments of an instruction in a service's Dockerfile. One that is not in the project has none."""
-    if not (build := project.builds.get(service)):
-        return []
-    path = absolute(absolute(project.files.root, build["context"]), build.get("dockerfile", DOCKERFILE))
-    try:
-        text = build.get("dockerfile_inline") or decode(project.files.read(path), "replace")
-    except OSError:
-        return []
-    return declared(text, instruction, build.get("target", ""))
 
 
 def _is_auxiliary(image: str) -> bool:
@@ -127,9 +114,8 @@ def _exposed(project: Project) -> Iterator[tuple[str, str]]:
     for path in project.included:
         root = parse(decode(project.texts[path]).replace("\r\n", "\n"), path, Report(as_compose=True))
         for name, service in _children(_children(root).get("services")).items():
-            expose = _children(service).get("expose")
-            if expose and isinstance(expose.value, list):
-                yield from ((name, str(entry.value)) for entry in expose.value)
+            if expose := _children(service).get("expose"):
+                yield from ((name, entry) for entry in scalars_in(expose))
 
 
 def _children(node: Node | None) -> dict[str, Node]:

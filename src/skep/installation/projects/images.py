@@ -1,0 +1,63 @@
+"""Tells from a service's Dockerfile where its image has the project's files, and which folders hold code."""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from fnmatch import fnmatchcase
+
+from skep.installation.projects.dockerfile import DOCKERFILE, Stage, read_stage
+from skep.installation.projects.project import Project
+from skep.model.databases import is_within
+from skep.model.user_text import decode
+from skep.specs.compose.host import absolute
+
+
+def context_of(project: Project, service: str) -> str:
+    """The absolute path of the context of a service that is built."""
+    return posixpath.normpath(absolute(project.files.root, project.builds[service]["context"]))
+
+
+def dockerfile_of(project: Project, service: str) -> str:
+    """The absolute path of the Dockerfile of a service that is built."""
+    return absolute(context_of(project, service), project.builds[service].get("dockerfile", DOCKERFILE))
+
+
+def text_of(project: Project, path: str) -> str:
+    """The text of a file. One that is unreadable, or not in the project, is empty."""
+    try:
+        return decode(project.files.read(path), "replace")
+    except OSError:
+        return ""
+
+
+def stage_of(project: Project, service: str) -> Stage:
+    """The stage that a service runs. It is empty without a `build`, or without a Dockerfile in the project."""
+    if not (build := project.builds.get(service)):
+        return Stage()
+    text = build.get("dockerfile_inline") or text_of(project, dockerfile_of(project, service))
+    return read_stage(text, build.get("target", ""), build.get("args"))
+
+
+def variables_of(project: Project, service: str) -> Mapping[str, str]:
+    """The variables of a service's container, as far as the project shows them."""
+    written = project.services.section(service, "environment")
+    own = {name: value for name, value in written.items() if value is not None}
+    return {**stage_of(project, service).environment, **own}
+
+
+def copied_to(stage: Stage, file: str) -> Iterator[str]:
+    """The places in the image of a file of the context. They are relative if the working folder is unknown."""
+    for copy in (copy for copy in stage.copies if not copy.origin):
+        for source in copy.sources:
+            if source == "." or file.startswith(f"{source}/"):
+                yield posixpath.normpath(posixpath.join(copy.target, posixpath.relpath(file, source)))
+            elif fnmatchcase(file, source):
+                is_folder = copy.target.endswith("/")
+                yield posixpath.normpath(copy.target + posixpath.basename(file)) if is_folder else copy.target
+
+
+def code_folders(stage: Stage) -> list[str]:
+    """The folders that get the whole context, and the working folder if it gets any file."""
+    folders = [copy.target for copy in stage.copies if "." in copy.sources and not copy.origin]
+    if stage.workdir and any(is_within(copy.target, stage.workdir) for copy in stage.copies):
+        folders.append(stage.workdir)
+    return [posixpath.normpath(folder) for folder in folders if folder.startswith("/")]
