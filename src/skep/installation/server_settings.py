@@ -113,9 +113,14 @@ class FolderSettings:
         names = names_in(self.files.get(REVOKED_FILE, b"").decode())
         return frozenset(name for name in names if len(name) <= NAME_MAX)
 
+    @property
+    def logins(self) -> bytes:
+        """The logins of `[registries]`, as Docker's `config.json`. Empty without any."""
+        return self.files.get(LOGINS_FILE, b"")
+
     def login_for(self, image: str) -> str:
         """The folder's login for an image's registry as the value of X-Registry-Auth, or ""."""
-        return login_in(self.files.get(LOGINS_FILE, b"{}"), image)
+        return login_in(self.logins or b"{}", image)
 
     def server_files(self, address: str, *, is_shared: bool, controller: str = "skep") -> ServerFiles:
         """The settings file and the secrets of one manager's server.

@@ -32,7 +32,8 @@ class BuildRecord:
     """The current build of a service. The field names are the stored format.
 
     commit: that of the source, or empty if git does not have the source. dirty: the source differed from that commit.
-    keys: a digest of the service's `build` keys, and of a Dockerfile outside of its context.
+    keys: a digest of the service's `build` keys, and of a Dockerfile outside of its context. With secrets, an
+        underscore and their digest follow. Up to 0.7.0, records lack that part.
     builder: a host's address. time: in UTC, as ISO 8601.
     ignored: paths that the build has taken although git ignores them. Stored only if there are any.
     healthcheck: the image has a `HEALTHCHECK`. Stored only if so.
@@ -51,6 +52,10 @@ class BuildRecord:
     def is_stand_in(self) -> bool:
         """Whether the servers have made it up for a running build whose record is lost."""
         return not (self.keys or self.commit)
+
+    def has_keys(self, keys: str) -> bool:
+        """Whether the build had these `keys`. A record without a digest of secrets fits any secrets."""
+        return self.keys in (keys, keys.partition("_")[0])
 
 
 Records = Mapping[str, BuildRecord]

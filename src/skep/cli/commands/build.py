@@ -62,6 +62,7 @@ def build(stack: str | None, any_commit: bool) -> None:
         terminal,
         secrets.key.digest,
         builder=settings.builder,
+        logins=settings.logins,
         records=records,
         again=True,
         make_room=partial(make_room, folder),

@@ -190,6 +190,7 @@ def _builder(leader: ApiLeader, terminal: Terminal, exchange: RecordExchange) ->
             terminal,
             secrets.key.digest,
             builder=leader.settings.builder,
+            logins=leader.settings.logins,
             records=exchange.records,
             again=exchange.purpose is Purpose.BUILD,
             restores=leader.rebuilder is not None,

@@ -99,6 +99,7 @@ def _builder(release: ApiRelease, terminal: Terminal) -> Builder:
         terminal,
         release.exchange.secrets.key.digest,
         builder=release.settings.builder,
+        logins=release.settings.logins,
         again=True,
         make_room=partial(make_room, release.folder),
         records=release.exchange.records,

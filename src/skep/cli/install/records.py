@@ -19,7 +19,7 @@ from skep.installation.folder import display_path
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import StackReader, read_records
 from skep.installation.surroundings import Preview
-from skep.model.build_record import Records
+from skep.model.build_record import BuildRecord, Records
 from skep.model.errors import RefusedError
 from skep.model.folder import BUILDS_FILE
 from skep.model.stack_records import StackRecordsView, by_name
@@ -144,10 +144,13 @@ class RecordExchange:
         if lacking := ", ".join(build.name for build in builds if build.name not in running):
             raise RefusedError(f"nothing was changed, because no build of {lacking} runs. Deploy without --no-build")
         return [
-            f"Warning: {build.name}: the running build may lack changes of its `build` keys, such as of `args`"
+            f"Warning: {build.name}: the running build may lack changes of its `build` keys, such as `args` or secrets"
             for build in builds
-            if running[build.name].keys not in ("", keys_digest(self.secrets.folder, build, self.secrets.key.digest))
+            if running[build.name].keys and not self._has_keys(running[build.name], build)
         ]
+
+    def _has_keys(self, record: BuildRecord, build: ServiceBuild) -> bool:
+        return record.has_keys(keys_digest(self.secrets.folder, build, self.secrets.key.digest))
 
     # --- The comparison
 
@@ -160,7 +163,7 @@ class RecordExchange:
         """Whether the build has its delivered keys. In the folder, only the serial guards an uncommitted source."""
         folder = self.secrets.folder
         record = self._delivered_records().get(build.name)
-        if record is None or record.keys != keys_digest(folder, build, self.secrets.key.digest):
+        if record is None or not self._has_keys(record, build):
             return False
         source = Source(folder.path, build)
         if not source.is_in_folder:
@@ -194,7 +197,7 @@ class RecordExchange:
         lines = [f"{stack.spec.key}: hand its build records over to the servers" for stack in handed_over]
         delivered = self._delivered_records()
         for name, record in self.records.current().items():
-            if (last := delivered.get(name)) and last.tag == record.tag and last.keys != record.keys:
+            if (last := delivered.get(name)) and last.tag == record.tag and not last.has_keys(record.keys):
                 lines.append(f"{name}: record its new `build` keys, which give the same image")
         return lines
 

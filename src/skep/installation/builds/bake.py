@@ -1,7 +1,7 @@
 """Runs the user's `docker buildx bake`.
 
 Bake reads the variables of its shell and the `.env` of its directory. So it gets only resolved keys, on its standard
-input, and runs in an empty directory.
+input, and runs in a temporary directory.
 """
 
 import asyncio
@@ -20,6 +20,8 @@ from typing import Any
 from ruamel.yaml import YAML
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
+from skep.installation.builds.logins import lend_logins
+from skep.installation.builds.secret_steps import marked_keys
 from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.blocking_http import Request, ResponseError, exchange
@@ -53,9 +55,20 @@ class Bake:
     """The builds of one stack in the installation's `folder`. They share a file, since one may be another's context.
 
     `log` is the file descriptor for the output of `run`. Without one, bake draws its own progress on stderr.
+    `digests` has the digest of each service's secrets. `logins` is a `config.json` with those of `[registries]`.
     """
 
-    def __init__(self, folder: Path, builds: Sequence[ServiceBuild], log: int | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        builds: Sequence[ServiceBuild],
+        log: int | None = None,
+        *,
+        digests: Mapping[str, str] | None = None,
+        logins: bytes = b"",
+    ) -> None:
+        self._digests = digests or {}
+        self._logins = logins
         self._log = log
         self._folder = folder
         self._builds = builds
@@ -90,9 +103,10 @@ class Bake:
         options = ["--builder=default", "--provenance=false", "--load", *entitlements]
         if self._log is not None:
             options.append("--progress=plain")
-        environment = {**self._environment(), **variables}
         sys.stdout.flush()
-        with tempfile.TemporaryDirectory(prefix="skep-bake-") as empty:
+        with tempfile.TemporaryDirectory(prefix="skep-bake-") as scratch:
+            content = self.file(images, Path(scratch))
+            environment = {**self._environment(), **variables, **lend_logins(self._logins, Path(scratch, "docker"))}
             process = await asyncio.create_subprocess_exec(
                 *_BAKE,
                 *options,
@@ -101,24 +115,25 @@ class Bake:
                 stdin=subprocess.PIPE,
                 stdout=self._log or 2,
                 stderr=self._log,
-                cwd=empty,
+                cwd=scratch,
                 env=environment,
             )
             try:
-                await process.communicate(self.file(images))
+                await process.communicate(content)
             finally:
                 if process.returncode is None:
                     process.terminate()
         if process.returncode:
             raise RejectedError(f"stack/{self._builds[0].stack}: the build failed. Its output is above")
 
-    def file(self, images: Mapping[str, str]) -> bytes:
+    def file(self, images: Mapping[str, str], scratch: Path | None = None) -> bytes:
         """The Compose file for bake. The services of `images` get those names.
 
+        A file that is to be built needs a `scratch` folder, for the Dockerfiles of builds with secrets.
         The file must not be JSON. After an error in it, bake would read it in its own format, and find no target.
         """
         services = {
-            build.service: {"image": images.get(build.service, build.image), "build": self._keys(build)}
+            build.service: {"image": images.get(build.service, build.image), "build": self._keys(build, scratch)}
             for build in self._builds
         }
         secrets = {key: {"environment": variable} for key, variable in self._variables.items()}
@@ -128,11 +143,13 @@ class Bake:
         writer.dump(_literal({"name": "skep", "services": services, "secrets": secrets}), content)
         return content.getvalue()
 
-    def _keys(self, build: ServiceBuild) -> dict[str, Any]:
+    def _keys(self, build: ServiceBuild, scratch: Path | None) -> dict[str, Any]:
         """A build's keys, with absolute paths."""
         keys: dict[str, Any] = {**build.keys, "context": self._absolute(build.context)}
         for key in keys.keys() & {"additional_contexts", "ssh"}:
             keys[key] = [f"{name}={self._absolute(path)}" if path else name for name, path in keys[key].items()]
+        if scratch and build.secrets:
+            return marked_keys(keys, self._digests[build.service], scratch / f"service-{build.service}")
         return keys
 
     def _absolute(self, location: str) -> str:

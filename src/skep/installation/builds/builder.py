@@ -16,6 +16,7 @@ from skep.installation.builds.guard import BuildGuard, MakeRoom
 from skep.installation.builds.leaks import leak_warnings
 from skep.installation.builds.origins import Origin, Source
 from skep.installation.builds.records import FolderRecords
+from skep.installation.builds.secret_steps import secrets_digest
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.secrets import Secrets
@@ -64,6 +65,7 @@ class FolderBuilder:
     digest: a hash with the installation's key.
     records: gives the builds their records at each plan, and takes the new ones. The default is the folder's file.
     builder: the setting of that name, or empty.
+    logins: those of `[registries]`, as in `Bake`.
     again: also build the services that have a build.
     restores: the install is a rebuild, whose data must not meet newer code unasked.
     can_load: whether the leader is to load an image from a repository.
@@ -84,6 +86,7 @@ class FolderBuilder:
         *,
         records: FolderRecords | None = None,
         builder: str = "",
+        logins: bytes = b"",
         again: bool = False,
         restores: bool = False,
         can_load: Callable[[str], bool] = lambda _: False,
@@ -96,6 +99,7 @@ class FolderBuilder:
         self._console = console
         self._digest = digest
         self._setting = builder
+        self._logins = logins
         self._again = again
         self._restores = restores
         self._can_load = can_load
@@ -197,7 +201,7 @@ class FolderBuilder:
         return keys_digest(self._folder, build, self._digest)
 
     def _is_recorded_source(self, build: ServiceBuild, record: BuildRecord, source: Source) -> bool:
-        return not record.dirty and record.keys == self._keys(build) and source.equals(record.commit)
+        return not record.dirty and record.has_keys(self._keys(build)) and source.equals(record.commit)
 
     def _new_lines(self, due: _Due, *, is_lost: bool) -> Iterator[str]:
         build = due.build
@@ -236,8 +240,8 @@ class FolderBuilder:
             cause = f"Its source was {_described(record)}. Put that source into {place}, and add --build"
         elif is_path(build.context) and not local_path(self._folder.path, build.context).is_dir():
             cause = f"Its source is missing: clone it to {place}, and check out commit {record.commit}"
-        elif record.keys != self._keys(build):
-            cause = "Its `build` keys or Dockerfile have changed. Put them back, or add --build to take the new ones"
+        elif not record.has_keys(self._keys(build)):
+            cause = f"{_other_keys(build)}. Put them back, or add --build to take the new ones"
         elif changes := source.differences("HEAD"):
             is_other_commit = changes != source.differences(record.commit)
             then = f" and check out commit {record.commit}" if is_other_commit else ""
@@ -290,7 +294,9 @@ class FolderBuilder:
         return display_path(local_path(self._folder.path, build.context)) if is_path(build.context) else "its URL"
 
     def _bake(self, stack: str, log: int | None = None) -> Bake:
-        return Bake(self._folder.path, [build for build in self._builds if build.stack == stack], log)
+        builds = [build for build in self._builds if build.stack == stack]
+        digests = {build.service: secrets_digest(build, self._digest) for build in builds}
+        return Bake(self._folder.path, builds, log, digests=digests, logins=self._logins)
 
     # --- The builds
 
@@ -369,13 +375,13 @@ class FolderBuilder:
             return new
         await host.rename_image(image_of(build.name, new.tag), build.image)
         self._tell_result(f"{build.name}: built as {old.tag} again" if due.kept else f"{build.name}: unchanged")
-        was_repeatable = old.commit and not old.dirty and old.keys == new.keys
+        was_repeatable = old.commit and not old.dirty and old.has_keys(new.keys)
         if due.kept:
             return old
         if self._records.on_servers and new.commit and not new.dirty:
             return replace(new, tag=old.tag, time=old.time)  # this commit keeps the jobs of older ones out
         if self._is_recorded_source(build, old, Source(self._folder.path, build)):
-            return replace(old, ignored=new.ignored)
+            return replace(old, keys=new.keys, ignored=new.ignored)
         return old if was_repeatable and (new.dirty or not new.commit) else replace(new, tag=old.tag, time=old.time)
 
 
@@ -384,13 +390,14 @@ def freshness_of(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], 
     record = build.record
     if record is None or record.is_stand_in:
         return Freshness.UNKNOWN
-    if digest and record.keys != keys_digest(folder, build, digest):
+    keys = keys_digest(folder, build, digest) if digest else None
+    if keys and not record.has_keys(keys):
         return Freshness.OTHER_KEYS
     source = Source(folder.path, build)
     if source.equals(record.commit):
         if record.dirty:
             return Freshness.OTHER_SOURCE
-        return Freshness.UNKNOWN if record.ignored or not digest else Freshness.CURRENT
+        return Freshness.UNKNOWN if record.ignored or record.keys != keys else Freshness.CURRENT
     is_comparable = record.commit and not record.dirty and source.origin().commit
     return Freshness.OTHER_SOURCE if is_comparable else Freshness.UNKNOWN
 
@@ -419,16 +426,21 @@ def _age_line(build: ServiceBuild, record: BuildRecord, freshness: Freshness) ->
     age_s = time.time() - datetime.fromisoformat(record.time).timestamp()
     line = f"{build.name}: built {age_text(age_s)} ago from {_described(record)}"
     if freshness is Freshness.OTHER_KEYS:
-        return f"{line}. Its `build` keys or Dockerfile have changed: --build builds it again"
+        return f"{line}. {_other_keys(build)}: --build builds it again"
     if freshness is Freshness.OTHER_SOURCE:
         return f"{line}. The source has changed since: --build builds it again"
     return f"{line}. --build builds it again"
 
 
+def _other_keys(build: ServiceBuild) -> str:
+    return f"Its `build` keys{', secrets' if build.secrets else ''} or Dockerfile have changed"
+
+
 def keys_digest(folder: Folder, build: ServiceBuild, digest: Callable[[bytes], str]) -> str:
     """A digest of the build's inputs that its commit does not cover. Records store it, so it must never change."""
     dockerfile = Source(folder.path, build).outer_dockerfile()
-    return digest(json.dumps(build.keys, sort_keys=True).encode() + dockerfile)[:16]
+    of_keys = digest(json.dumps(build.keys, sort_keys=True).encode() + dockerfile)[:16]
+    return f"{of_keys}_{secrets_digest(build, digest)}" if build.secrets else of_keys
 
 
 def _described(origin: Origin | BuildRecord) -> str:
