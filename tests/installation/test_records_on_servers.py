@@ -228,9 +228,9 @@ def test_an_unattended_release_refuses_older_and_unknown_commits(laptop: Laptop,
     check()
     building = Command(laptop, Purpose.BUILD, checks_commits=True).build("slow")
     release(laptop, "unpushed", "a" * 40)
-    with pytest.raises(RefusedError, match="lacks the running commit"):
+    with pytest.raises(RefusedError, match="cannot compare HEAD with the running commit"):
         building.exchange.supply(laptop)
-    with pytest.raises(RefusedError, match=r"lacks the running commit a{12}.*shallow"):
+    with pytest.raises(RefusedError, match=r"the running commit a{12}.*lacks that commit"):
         check()
 
 

@@ -64,11 +64,13 @@ class Ancestry:
 
     contained: by HEAD. left: the folder has switched away from them, and has only taken an uncommitted marker along.
     has_loose_serial: the marker is committed, apart from its serial. That can stop a pull.
+    git_error: the reason why git cannot read the folder's repository, if it cannot.
     """
 
     contained: frozenset[str] = frozenset()
     left: frozenset[str] = frozenset()
     has_loose_serial: bool = False
+    git_error: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -47,6 +47,9 @@ def ancestry_warnings(client: Client, folder: Folder, builds: Sequence[ServiceBu
     for build, image in running:
         source = Source(folder.path, build)
         commit = commits.get(image, "")
+        if commit and (error := source.git_error()):
+            warnings.append(plain(f"Warning: {build.name}: this may undo changes of the running build. {error}"))
+            continue
         if commit and not source.contains(commit):
             cause = f"HEAD is not known to contain its commit {plain(commit[:12])}"
         elif not commit and source.origin().commit:

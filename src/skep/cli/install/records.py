@@ -128,11 +128,8 @@ class RecordExchange:
                 continue
             running_commit = f"the running commit {plain(commit[:12])}"
             if not source.knows(commit):
-                yield (
-                    f"{build.name}: this may undo newer code, because the source's clone lacks {running_commit}. "
-                    "Run `git pull` in the source, once that commit is pushed. "
-                    "A shallow clone needs `git fetch --unshallow`"
-                )
+                doubt = f"this may undo newer code, because git cannot compare HEAD with {running_commit}"
+                yield plain(f"{build.name}: {doubt}. {source.why_unknown(commit)}")
             elif source.precedes(commit):
                 yield f"{build.name}: this would undo newer code, because HEAD is older than {running_commit}"
 

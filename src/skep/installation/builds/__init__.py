@@ -4,8 +4,8 @@ A *build* is an image under a tag of its own. Its *record* has the *origin* of i
 files differed from it. `records.py` holds these for a command, from the servers or from `builds.json`. The *builder* is
 the host whose Engine builds. The leading server copies each build from there to the other nodes.
 
-Read `builder.py` first: it decides which services to build. `bake.py` runs Docker's program, with the help of
-`secret_steps.py` for its cache and `logins.py` for private images.
-`origins.py` asks git about a source, and `leaks.py` finds private files that a context would put into an image.
-Both ask `contexts.py` which files a build takes. `guard.py` protects the builder's disk and memory.
+Read `builder.py` first: it decides which services to build. `bake.py` runs Docker's program, with `secret_steps.py` for
+its cache and `logins.py` for private images. `origins.py` asks git about a source, and `source_warnings.py` words the
+findings. `leaks.py` finds private files that an image would get, and `incomplete.py` those that it would lack. All ask
+`contexts.py` which files a build takes. `guard.py` protects the builder's disk and memory.
 """

@@ -17,6 +17,7 @@ from skep.installation.builds.leaks import leak_warnings
 from skep.installation.builds.origins import Origin, Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.builds.secret_steps import secrets_digest
+from skep.installation.builds.source_warnings import gap_warnings, origin_warnings
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.secrets import Secrets
@@ -171,7 +172,7 @@ class FolderBuilder:
         if refusals:
             raise RefusedError("\n".join(refusals if self._restores else [*refusals, "Nothing was changed."]))
         for due in self._due:
-            lines += (f"Warning: {due.build.name}: {text}" for text in leak_warnings(self._folder.path, due.build))
+            lines += (f"Warning: {due.build.name}: {text}" for text in self._source_warnings(due))
         if self._due and not self._is_quiet:
             lines.append(f"The builder is {self._address}.")
         return BuildPlan(lines, self._address)
@@ -213,16 +214,14 @@ class FolderBuilder:
                 f"Warning: {build.name}: this source may differ from that of the lost build "
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
-        if due.origin.dirty or not due.origin.commit:
-            yield (
-                f"Warning: {build.name}: commit first: no commit has this source, so skep cannot repeat the build "
-                "without a backup"
-            )
-        elif due.origin.ignored:
-            yield (
-                f"Warning: {build.name}: commit, or list in .dockerignore, the files that git ignores: "
-                f"{listing([*due.origin.ignored])}. The build takes them, so a fresh checkout cannot repeat it"
-            )
+
+    def _source_warnings(self, due: _Due) -> Iterator[str]:
+        """The warnings about a source that is to be built, the worst first."""
+        folder = self._folder.path
+        yield from leak_warnings(folder, due.build)
+        yield from gap_warnings(folder, due.build)
+        if not due.kept:
+            yield from origin_warnings(folder, due.build, due.origin)
 
     def _unrecorded(self, build: ServiceBuild) -> str:
         """Say why a rebuild does not build a service without a record."""
@@ -242,6 +241,8 @@ class FolderBuilder:
             cause = f"Its source is missing: clone it to {place}, and check out commit {record.commit}"
         elif not record.has_keys(self._keys(build)):
             cause = f"{_other_keys(build)}. Put them back, or add --build to take the new ones"
+        elif error := source.git_error():
+            cause = error
         elif changes := source.differences("HEAD"):
             is_other_commit = changes != source.differences(record.commit)
             then = f" and check out commit {record.commit}" if is_other_commit else ""

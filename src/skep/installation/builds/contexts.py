@@ -11,8 +11,10 @@ from functools import cache
 from pathlib import Path
 
 from skep.specs.compose.builds import ServiceBuild
+from skep.system.files import read_limited
 
 _COPY = re.compile(r"^[ \t]*(?:COPY|ADD)[ \t]+(.+)", re.IGNORECASE | re.MULTILINE)
+_ARGUMENTS = re.compile(r"^[ \t]*ARG[ \t]+(.+)", re.IGNORECASE | re.MULTILINE)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
 _MOUNT = re.compile(r"--mount=(\S+)")
 _VARIABLE = re.compile(r"\$(?:\w+|\{[^}]*\})")
@@ -34,13 +36,11 @@ class CopiedFiles:
         with_inputs: bool = False,
     ) -> None:
         name, self._root = additional or ("", context)
-        dockerfile = context / str(build.keys.get("dockerfile", "Dockerfile"))
-        text = str(build.keys.get("dockerfile_inline", "")) or _text(dockerfile)
-        text = re.sub(r"\\[ \t]*\n", " ", text)
+        text = dockerfile_text(context, build)
         self._patterns = [*_copied(text, name)]
         if with_inputs:
             self._patterns = [_VARIABLE.sub("**", pattern) for pattern in (*self._patterns, *_mounted(text, name))]
-        self.ignore_file = Path(f"{dockerfile}.dockerignore")
+        self.ignore_file = Path(f"{_dockerfile(context, build)}.dockerignore")
         if name or not self.ignore_file.is_file():
             self.ignore_file = self._root / ".dockerignore"
         lines = _text(self.ignore_file).splitlines()
@@ -48,6 +48,11 @@ class CopiedFiles:
 
     def has(self, path: str) -> bool:
         return any(_matches(pattern, path) for pattern in self._patterns) and not _is_ignored(path, self._rules)
+
+    def reaches(self, folder: str) -> bool:
+        """Whether the build takes a folder, or names a path in it. The folder may be empty."""
+        named = (posixpath.normpath(pattern.lstrip("/")) for pattern in self._patterns)
+        return self.has(folder) or any(path.startswith(f"{folder}/") for path in named)
 
     def below(self, folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
         """The copied files in a folder, at any depth, except in folders with the `skipped` names."""
@@ -59,6 +64,23 @@ class CopiedFiles:
 
     def _may_enter(self, folder: str) -> bool:
         return not _is_ignored(folder, self._rules) or any(rule.startswith(f"!{folder}/") for rule in self._rules)
+
+
+def dockerfile_text(context: Path, build: ServiceBuild) -> str:
+    """The build's Dockerfile, with continued lines joined. Empty if it cannot be read."""
+    text = str(build.keys.get("dockerfile_inline", "")) or _text(_dockerfile(context, build))
+    return re.sub(r"\\[ \t]*\n", " ", text)
+
+
+def argument_defaults(context: Path, build: ServiceBuild) -> dict[str, bool]:
+    """For each `ARG` of the build's Dockerfile, whether any of its declarations has a default."""
+    words = [word for line in _ARGUMENTS.findall(dockerfile_text(context, build)) for word in line.split()]
+    with_default = {word.partition("=")[0]: True for word in words if "=" in word}
+    return {word: False for word in words if "=" not in word} | with_default
+
+
+def _dockerfile(context: Path, build: ServiceBuild) -> Path:
+    return context / str(build.keys.get("dockerfile", "Dockerfile"))
 
 
 def _copied(dockerfile: str, context: str) -> Iterator[str]:
@@ -99,6 +121,6 @@ def _expression(pattern: str) -> re.Pattern[str]:
 
 def _text(path: Path) -> str:
     try:
-        return path.read_text("utf-8-sig", "replace")
+        return read_limited(path).decode("utf-8-sig", "replace").replace("\r\n", "\n")
     except OSError:
         return ""

@@ -1,26 +1,67 @@
-"""Finds the private files that a build's context would put into its image."""
+"""Finds the private files that a build's contexts would put into its image."""
 
+import os
 import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 from skep.installation.builds.contexts import CopiedFiles
+from skep.installation.builds.origins import Source
+from skep.installation.checkout import is_tracked
 from skep.model.folder import MACHINES_FILE, SECRETS
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.folders import local_path
 
-_OF_OTHERS = (".git", "node_modules")
+_OF_OTHERS = (".git", "node_modules", "site-packages", "vendor")
+
+_PRIVATE_NAME = re.compile(
+    r"\.env[._-].+|.+\.env|\.envrc|\.npmrc|\.netrc|\.pgpass|\.pypirc|id_(?:rsa|ecdsa|ed25519)|.+\.key|.*key\.pem"
+)
+"""The names of files that are private unless git has them. A committed `.env.production` is public, as in Vite."""
+
+_SAMPLE_NAME = re.compile(r".*\b(?:example|sample|template|dist)\b.*")
+
+
+@dataclass(frozen=True, slots=True)
+class PrivateFile:
+    """A private file that the build copies. `path` begins in the main context, and `rule` in that of `ignore_file`."""
+
+    path: str
+    rule: str
+    ignore_file: Path
+
+
+def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
+    """Each plain `.env`, and each other file of variables or keys that git does not have."""
+    if not is_path(build.context):
+        return
+    context = local_path(folder, build.context)
+    for name, root in Source(folder, build).contexts.items():
+        copied = CopiedFiles(context, build, (name, root))
+        for path in sorted(copied.below(".", _OF_OTHERS)):
+            if _is_private(root, path):
+                yield PrivateFile(os.path.relpath(root / path, context), path, copied.ignore_file)
+
+
+def _is_private(root: Path, path: str) -> bool:
+    name = posixpath.basename(path)
+    if name == ".env":
+        return True
+    is_suspect = _PRIVATE_NAME.fullmatch(name) and not _SAMPLE_NAME.fullmatch(name)
+    return bool(is_suspect) and not is_tracked(root, root / path)
 
 
 def leak_warnings(folder: Path, build: ServiceBuild) -> list[str]:
-    """Warn if the Dockerfile copies a plain `.env` or the installation's `folder`, and `.dockerignore` lets it."""
+    """Warn if the Dockerfile copies a private file or the installation's `folder`, and `.dockerignore` lets it."""
     if not is_path(build.context):
         return []
+    leaks = [(f"the plain file {private.rule}", private.ignore_file) for private in private_files(folder, build)]
     context = local_path(folder, build.context)
     copied = CopiedFiles(context, build)
-    env_files = (path for path in copied.below(".", _OF_OTHERS) if posixpath.basename(path) == ".env")
-    leaks = [f"the plain file {path}" for path in env_files]
     if folder.is_relative_to(context.resolve()):
         place = folder.relative_to(context.resolve())
         if any(copied.has((place / name).as_posix()) for name in (MACHINES_FILE, SECRETS)):
-            leaks.append(f"the installation's folder ({place})")
-    return [f"add {leak} to {copied.ignore_file}, or the image gets it, and every host can read it" for leak in leaks]
+            leaks.append((f"the installation's folder ({place})", copied.ignore_file))
+    return [f"add {leak} to {file}, or the image gets it, and every host can read it" for leak, file in leaks]

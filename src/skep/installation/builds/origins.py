@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from skep.installation.builds.contexts import CopiedFiles
-from skep.installation.checkout import git_output
+from skep.installation.builds.incomplete import ContextCheckout
+from skep.installation.checkout import git_command, git_error, git_output, git_paths
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
 from skep.specs.compose.builds import ServiceBuild, is_path
+from skep.system.files import read_limited
 from skep.system.folders import local_path
 
 IGNORED_MAX = 20
@@ -33,6 +35,8 @@ class Source:
 
     Only their files count, so a commit that changes other files leaves the source as it was. Files that git ignores
     do not count, nor do those that an install writes into a `folder` within the context.
+
+    contexts: the folders of those on this computer, by name. The main one has no name.
     """
 
     def __init__(self, folder: Path, build: ServiceBuild) -> None:
@@ -41,9 +45,9 @@ class Source:
         self._context = local_path(folder, build.context) if is_path(build.context) else None
         self._build = build
         additional = keys.get("additional_contexts", {}).items()
-        self._paths = {name: local_path(folder, path) for name, path in additional if path and is_path(path)}
+        self.contexts = {name: local_path(folder, path) for name, path in additional if path and is_path(path)}
         if self._context:
-            self._paths[""] = self._context
+            self.contexts[""] = self._context
         self._dockerfile = keys.get("dockerfile", "Dockerfile")
 
     def outer_dockerfile(self) -> bytes:
@@ -51,7 +55,7 @@ class Source:
         if self._context is None or (path := local_path(self._context, self._dockerfile)).is_relative_to(self._context):
             return b""
         try:
-            return path.read_bytes()
+            return read_limited(path)
         except OSError:
             return b""
 
@@ -73,7 +77,33 @@ class Source:
     @property
     def is_in_folder(self) -> bool:
         """Whether a context is part of the installation's folder."""
-        return any(path.is_relative_to(self._folder) for path in self._paths.values())
+        return any(path.is_relative_to(self._folder) for path in self.contexts.values())
+
+    def git_error(self) -> str:
+        """A sentence on why git cannot read the source's repository, or ""."""
+        return git_error(self._context) if self._context else ""
+
+    def is_ignored(self) -> bool:
+        """Whether a repository further up ignores the context."""
+        return bool(self._git("check-ignore", "--", "."))
+
+    def why_unknown(self, commit: str) -> str:
+        """The sentences on why git cannot compare this commit with HEAD, and on the remedy."""
+        if error := self.git_error():
+            return error
+        if self._context is None or not self.origin().commit:
+            return "The source is no checkout of git: clone it with its history"
+        is_shallow = self._git("rev-parse", "--is-shallow-repository") == "true\n"
+        if not is_shallow and self._git("rev-parse", "--verify", f"{commit}^{{commit}}"):
+            return "It shares no history with HEAD: check that this is the right repository"
+        remotes = (self._git("remote") or "").split()
+        if not remotes:
+            return "The source's clone lacks that commit, and has no remote: fetch it from the clone that deployed it"
+        remote = "origin" if "origin" in remotes else remotes[0]
+        # A pull would miss the commit of a branch that was squashed and deleted.
+        command = git_command(self._context, "fetch", *(["--unshallow"] if is_shallow else []), remote, commit)
+        lack = "is shallow" if is_shallow else "lacks that commit"
+        return f"The source's clone {lack}: run `{command}`, once that commit is pushed"
 
     def knows(self, commit: str) -> bool:
         """Whether git has this commit, and enough history to compare it with HEAD."""
@@ -97,7 +127,7 @@ class Source:
         if not (commit and top):
             return None
         own = (self._folder.resolve() / name for name in (BUILDS_FILE, MARKER_FILE))
-        paths = [f":(literal){os.path.realpath(path)}" for path in self._paths.values()]
+        paths = [f":(literal){os.path.realpath(path)}" for path in self.contexts.values()]
         paths += [f":(literal,exclude){path}" for path in own if path.is_relative_to(top.removesuffix("\n"))]
         changed = self._git("diff", "--name-only", "--no-renames", "-z", commit, "--", *paths)
         untracked = self._git("ls-files", "--others", "--exclude-standard", "--full-name", "-z", "--", *paths)
@@ -107,16 +137,22 @@ class Source:
 
     def ignored(self) -> tuple[str, ...]:
         """The paths that the build takes although git ignores them, relative to the context, the top ones first."""
-        if self._context is None:
-            return ()
         found = set()
-        for name, root in self._paths.items():
-            copied = CopiedFiles(self._context, self._build, (name, root), with_inputs=True)
-            listed = git_output(root, "ls-files", "--others", "--ignored", "--exclude-standard", "--directory", "-z")
-            for path in _entries(listed or ""):
+        for checkout in self.checkouts():
+            root, copied = checkout.root, checkout.copied
+            for path in git_paths(root, "ls-files", "--others", "--ignored", "--exclude-standard", "--directory"):
                 if any(copied.below(path)) if path.endswith("/") else copied.has(path):
                     found.add(os.path.relpath(root / path, self._context))
         return tuple(sorted(found, key=lambda path: (path.count("/"), path)))
+
+    def checkouts(self) -> list[ContextCheckout]:
+        """Each of the `contexts`, with the files that may shape the image. Empty if the Dockerfile is behind a URL."""
+        if self._context is None:
+            return []
+        return [
+            ContextCheckout(root, CopiedFiles(self._context, self._build, (name, root), with_inputs=True))
+            for name, root in self.contexts.items()
+        ]
 
     def _git(self, *arguments: str) -> str | None:
         """The output of git in the context, or None if it fails."""

@@ -35,6 +35,9 @@ def old_folder_refusal(own: Stamp, hosts: Sequence[HostState], ancestry: Ancestr
     )
     if last.wall_s:
         yield _account(last)
+    if last.commit and ancestry.git_error:
+        yield f"Only git can tell whether this copy has that change. {ancestry.git_error}"
+        return
     if ancestry.has_loose_serial and not last.is_same_change(own):
         yield "First run `git restore installation.json` in the folder. Its outdated serial could stop a pull."
     yield "Fetch its changes, as with `git pull`. To undo them, add --overwrite"

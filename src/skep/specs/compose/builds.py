@@ -35,6 +35,7 @@ from skep.specs.compose.shapes import (
 from skep.specs.compose.yaml_tree import Node
 
 _NO_PATH = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/|service:")
+_NAME = re.compile(r"\w+")
 _LEFT_OUT = {
     "tags": "skep names each build itself",
     "platforms": "the hosts' own platform is built",
@@ -51,6 +52,7 @@ class ServiceBuild:
     keys: its `build` in the long form. Relative paths begin in the installation's folder.
     secrets: the values of the secrets that the keys name.
     record: None if it has never been built.
+    unset_arguments: the `args` that have no value and no variable. The keys lack them.
     """
 
     stack: str
@@ -59,6 +61,7 @@ class ServiceBuild:
     record: BuildRecord | None
     place: Place
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    unset_arguments: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -124,7 +127,9 @@ def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
             namespace.report.warn(place, f"ignored: {reason}")
             continue
         keys = _resolved(service.get("build", ()), root, namespace.report)
-        build = ServiceBuild(stack, name, keys, host.records().get(f"{stack}/{name}"), place)
+        record = host.records().get(f"{stack}/{name}")
+        unset = _unset_arguments(service.get("build", ()), keys)
+        build = ServiceBuild(stack, name, keys, record, place, unset_arguments=unset)
         if "image" in service:
             by_name.setdefault(normal(service["image"]), build.image)
         service.put("image", build.image, place)
@@ -238,6 +243,18 @@ def _arguments(node: Node, place: Place, context: Context) -> Section:
     section: Section = pairs(literal_text, missing=None)(node, place, context)
     section.update({name: context.variable(name, section.at(name)) for name in section if section[name] is None})
     return section.without(*(name for name in section if section[name] is None))
+
+
+def _unset_arguments(layers: Sequence[_Written], keys: Mapping[str, Any]) -> tuple[str, ...]:
+    """The `args` that a file names, and for which the merged `keys` have no value."""
+    names: list[str] = []
+    for layer in layers:
+        node = layer.node.value.get("args") if isinstance(layer.node.value, dict) else None
+        if node and isinstance(node.value, dict):
+            names += (name for name, child in node.value.items() if child.value is None and not child.tag)
+        elif node and isinstance(node.value, list):
+            names += (str(child.value) for child in node.value if _NAME.fullmatch(str(child.value)))
+    return tuple(name for name in dict.fromkeys(names) if name not in keys.get("args", {}))
 
 
 def _as_written(node: Node, place: Place, context: Context) -> object:
