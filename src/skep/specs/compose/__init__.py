@@ -10,7 +10,7 @@ Start at `reader.py`, which runs these steps:
 1. `loader.py` takes each file through `yaml_tree.py` (parse), `variables.py` (replace `${NAME}`) and `schema.py`
    (validate). It follows `include` and `extends`, and combines the files with `merge.py` into one project.
    In an installation, `paths.py` then replaces the mounts of `./paths`. `left_out_ports.py` and `swarm_defaults.py`
-   adapt a file that was written for Compose.
+   adapt a file that was written for Compose. `overrides.py` warns of the mounts that an including file hides.
 2. `service.py` builds the body of each service, and `objects.py` those of the networks, configs and secrets.
 3. `extension.py` reads skep's own settings, under the key `x-skep`. `domains.py` turns one of them into Docker's.
 4. `builds.py` resolves the `build` keys of an installation's services, and supplies their images.

@@ -20,6 +20,7 @@ from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
 from skep.specs.compose.left_out_ports import leave_out_ports
 from skep.specs.compose.loader import Loader
+from skep.specs.compose.overrides import HiddenPath, warn_of_hidden_entries
 from skep.specs.compose.paths import ImpliedVolume, replace_paths
 from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
@@ -57,6 +58,7 @@ class Stack:
     notes: frozenset[Fault] = field(default=frozenset(), kw_only=True)
     builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     implied_volumes: tuple[ImpliedVolume, ...] = field(default=(), kw_only=True)
+    hidden_paths: tuple[HiddenPath, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
     files: frozenset[str] = field(default=frozenset(), compare=False)
 
@@ -147,9 +149,11 @@ def read_stack(
     if not files:
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)
-    project = Loader(host, sources, report, profiles).load(files, env_files, name)
+    loader = Loader(host, sources, report, profiles)
+    project = loader.load(files, env_files, name)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
+    hidden_paths = warn_of_hidden_entries(loader.overridden, loader.env_files, namespace, host)
     if report.has_compose_key:  # before a build hides the name of a database's image
         leave_out_ports(namespace)
     built = builds.take_builds(namespace, host)
@@ -176,6 +180,7 @@ def read_stack(
         notes=frozenset(report.notes),
         builds=tuple(built),
         implied_volumes=implied_volumes,
+        hidden_paths=hidden_paths,
     )
 
 
