@@ -68,9 +68,9 @@ def test_localhost_is_found_only_beside_a_domain(variable: str, is_found: bool) 
     assert not find_sample_values(read([variable]).project).local_addresses
 
 
-def test_one_warning_names_all_variables_and_no_password() -> None:
+def test_the_warnings_name_all_variables_and_no_password() -> None:
     stack = read({"A_KEY": "hunter2", "B_TOKEN": "hunter2", "APP_URL": "localhost"}, **DOMAIN)
-    [warning] = filter(stack.is_for_first_deploy, stack.warnings)
+    [address, warning] = filter(stack.is_for_first_deploy, stack.warnings)
     assert "A_KEY, B_TOKEN" in warning.message
-    assert "localhost in APP_URL" in warning.message
+    assert "localhost in APP_URL" in address.message
     assert "hunter2" not in str(warning)

@@ -7,10 +7,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
+from skep.installation.projects.samples import published_passwords, sample_marks
+from skep.installation.projects.settings_secrets import encrypt_file, needs_secret, replace_config
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.bodies import is_external
+from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.env_edits import EnvText, LiteralText
 from skep.specs.compose.env_files import Entry, parse_dotenv, parse_literal
 from skep.specs.compose.paths import PRIVATE_KEY
@@ -37,26 +40,29 @@ def take_files(draft: Draft) -> None:
     for path, content in project.texts.items():
         if path not in project.variable_files:
             draft.copy(path, replacement.texts.get(path, content))
-    _take_dotenv(draft, replacement.variables)
+    published = published_passwords(project)
+    _take_dotenv(draft, replacement.variables, published)
     in_place = [project.dotenv] if draft.place(project.dotenv) == f"./{ENV_FILE}" else []
     for service, sources in project.env_files.items():
         if any(source["path"] not in in_place for source in sources):
-            draft.section("services", service)["env_file"] = Override(list(_env_files(draft, service)))
+            draft.section("services", service)["env_file"] = Override(list(_env_files(draft, service, published)))
     for kind in ("configs", "secrets"):
         for key, definition in project.document.section(kind).items():
             if "file" in definition and not is_external(definition):
                 _take_object(draft, kind, key, definition)
 
 
-def _take_dotenv(draft: Draft, added: Mapping[str, str]) -> None:
+def _take_dotenv(draft: Draft, added: Mapping[str, str], published: set[str]) -> None:
     """Encrypt the project's `.env`, with the variables that stand for the passwords of the copies."""
     project = draft.project
     name = draft.name + ENV_SECRET
     if project.dotenv in project.texts:
         draft.secrets[name] = project.texts[project.dotenv]
         draft.origins[name] = project.files.relative(project.dotenv)
-    if added:
-        draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added))
+    marks = "" if draft.previous.exists else sample_marks(_dotenv_variables(project), published)
+    marks += "".join(sample_mark(variable, value) for variable, value in added.items())
+    if marks:
+        draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added) + marks)
         draft.origins.setdefault(name, "the passwords of the copies")
 
 
@@ -81,17 +87,19 @@ def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None
         draft.copy(path, content)
     elif kind == "secrets":
         written = {name: as_written(definition, name) for name in definition}
-        draft.section(kind)[key] = Override({**written, "file": draft.encrypt(path, content)})
+        draft.section(kind)[key] = Override({**written, "file": encrypt_file(draft, path, content)})
     elif is_confidential(project, path, content):
         name = project.files.relative(path)
         raise RefusedError(
             f"the config {key} would put {name} into the folder unencrypted: make it a secret or a mount"
         )
+    elif needs_secret(draft, path, content):
+        replace_config(draft, key, definition, content)
     else:
         draft.copy(path, content)
 
 
-def _env_files(draft: Draft, service: str) -> Iterator[object]:
+def _env_files(draft: Draft, service: str, published: set[str]) -> Iterator[object]:
     """The entries of a service's `env_file`. A secret is read literally, so its quotes and variables are resolved."""
     project = draft.project
     report = Report(as_compose=True)
@@ -109,7 +117,7 @@ def _env_files(draft: Draft, service: str) -> Iterator[object]:
         if path == project.dotenv:
             yield {**source, "path": ENV_FILE}
         elif path in project.texts:
-            secret = draft.encrypt(path, _literal(entries, variables, name), env_file_of=service)
+            secret = draft.encrypt(path, _literal(entries, variables, published, name), env_file_of=service)
             yield {"path": secret, "format": "raw"}
         else:
             yield {**source, "path": escaped(draft.place(path))}
@@ -126,7 +134,8 @@ def _text(project: Project, path: str) -> str:
     return decode(project.texts.get(path, b"")).replace("\r\n", "\n")
 
 
-def _literal(entries: Iterable[Entry], variables: Mapping[str, str], file: str) -> bytes:
+def _literal(entries: Iterable[Entry], variables: Mapping[str, str], published: set[str], file: str) -> bytes:
     """The entries without quotes. A bare name takes its value from `variables`. Raises InvalidError."""
     values = {name: variables.get(name) if value is None else value for name, value, _ in entries}
-    return LiteralText("", file).changed(values).encode()
+    marks = sample_marks({name: value for name, value in values.items() if value}, published)
+    return (LiteralText("", file).changed(values) + marks).encode()

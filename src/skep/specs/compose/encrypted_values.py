@@ -1,5 +1,6 @@
 """Keeps the values of a stack's encrypted `.env` out of messages, and names those that the server must hide."""
 
+import hashlib
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -12,11 +13,16 @@ from skep.specs.hidden_values import HiddenValues, SpecValues, looks_secret
 _NO_PASSWORD = re.compile(r"true|false|yes|no|on|off|none|\d{0,5}[smhd]?", re.IGNORECASE)
 """Switches, counts and durations, as in `ALLOW_LOGIN=true` and `TOKEN_TTL=3600`."""
 
+_NO_PASSWORD_NAME = re.compile(r"^AUTH(?:ENTIK|ELIA|OR(?!I))|.*_(?:HOST|HOSTNAME|PORT|USER|USERNAME)$", re.IGNORECASE)
+"""The part of a name that only sounds secret: that of a product, or all of an address or an account."""
+
 _HIDDEN_KEYS = re.compile(
     r"\.(environment|env_file|command|entrypoint|healthcheck\.test|labels|logging\.options|driver_opts"
     r"|x-skep\.(dump|load|verify))($|[.\[])"
 )
 """The keys of a service whose values plans and viewers do not see."""
+
+_SAMPLE_MARK = re.compile(r"^# sample: (\S++) (\w++)", re.MULTILINE)
 
 _SHELL_SYNTAX = re.compile(r"""[\s'"\\]""")
 
@@ -24,7 +30,16 @@ _SHELL_SYNTAX = re.compile(r"""[\s'"\\]""")
 def is_password(name: str, value: str) -> bool:
     """Whether a variable looks like a password, a token, or a URL with a login."""
     is_path = name.upper().endswith(("_FILE", "_PATH"))
-    return not is_path and not _NO_PASSWORD.fullmatch(value) and looks_secret(name, value)
+    return not is_path and not _NO_PASSWORD.fullmatch(value) and looks_secret(_NO_PASSWORD_NAME.sub("", name), value)
+
+
+def sample_mark(name: str, value: str) -> str:
+    """The comment that marks a variable's value as a published sample. Only an encrypted file may have it."""
+    return f"# sample: {name} {_digest(value)}\n"
+
+
+def _digest(value: str) -> str:
+    return hashlib.sha256(value.encode(errors="replace")).hexdigest()[:12]
 
 
 @dataclass(slots=True)
@@ -36,6 +51,7 @@ class EncryptedValues:
     variable_files: all files of variables, also plain ones. literal_files: those that were read in Docker's format.
     defined: the file, name and value of each of their variables, in each format in which the file was read.
     used: the names and values that a reference or a service has taken, from any source.
+    sample_marks: the file, name and digest of each variable that `skep add` has marked as a sample.
     """
 
     files: set[str] = field(default_factory=set)
@@ -45,6 +61,16 @@ class EncryptedValues:
     literal_files: set[str] = field(default_factory=set)
     defined: set[tuple[str, str, str]] = field(default_factory=set, repr=False)
     used: set[tuple[str, str | None]] = field(default_factory=set, repr=False)
+    sample_marks: set[tuple[str, str, str]] = field(default_factory=set, repr=False)
+
+    def note_sample_marks(self, text: str, file: str) -> None:
+        """Record the marks in a file of variables."""
+        self.sample_marks.update((file, name, digest) for name, digest in _SAMPLE_MARK.findall(text))
+
+    def samples(self) -> list[tuple[str, str, str]]:
+        """The file, name and value of each used variable that still has its sample value."""
+        marked = (entry for entry in self.defined if (*entry[:2], _digest(entry[2])) in self.sample_marks)
+        return sorted(entry for entry in marked if entry[1:] in self.used)
 
     def used_from(self, file: str) -> set[tuple[str, str]]:
         """The names and values that the stack takes from this file."""

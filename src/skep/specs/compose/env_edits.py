@@ -7,7 +7,15 @@ from typing import NamedTuple
 from skep.model.errors import Fault, InvalidError
 from skep.model.user_text import decode
 from skep.specs.compose import ciphertext, sops
-from skep.specs.compose.env_files import BAD_LINE, DOTENV_ENTRY, is_bad_line, parse_dotenv, parse_secret
+from skep.specs.compose.env_files import (
+    BAD_LINE,
+    DOTENV_ENTRY,
+    is_bad_line,
+    may_be_no_variable,
+    parse_dotenv,
+    parse_secret,
+    variable_mark,
+)
 from skep.specs.compose.report import Report
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
@@ -81,7 +89,9 @@ class LiteralText(EnvText):
         if "\n" in value or "\r" in value:
             why = f"the value of {name} has several lines, which a literal env_file cannot hold: set it in .env"
             raise InvalidError([Fault(why, file=self._file)])
-        return f"{name}={value}\n"
+        mark = f"{variable_mark(name)}\n"
+        needs_mark = may_be_no_variable(name, value) and all(line.text != mark for line in self.lines)
+        return f"{mark if needs_mark else ''}{name}={value}\n"
 
 
 def needs_quotes(value: str) -> bool:

@@ -28,8 +28,8 @@ _ESCAPE = re.compile(r'\\([nrt"\\$])')
 _COMPOSE_ESCAPE = re.compile(r'\\([abfnrtv"\\$]|0[0-3][0-7]{2})')
 _ESCAPED = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)) | {"$": "$$"}
 _SECRET_NAME = re.compile(r"[\w.\-\[\]]+")
-_LOWER_CASE_NAME = re.compile(r"[a-z][a-z0-9]*+[_.][a-z0-9_.]++")
-"""A name such as `http_proxy`. A single word in lower case may be a password."""
+_NAME_OF_WORDS = re.compile(r"[a-z][a-z0-9]*+[_.][a-z0-9_.]++|[A-Za-z]++(?:__[A-Za-z_]++)++")
+"""A name such as `http_proxy` or `GITEA__mailer__PASSWD`. A single word in lower case may be a password."""
 _TEMPLATE = re.compile(r'\{\{(?!"\{\{"\}\})(?!"\}\})')
 _QUOTED = re.compile(r"""(["']).*\1""")
 
@@ -39,6 +39,7 @@ def parse_dotenv(
 ) -> Iterator[Entry]:
     """The entries of a file in Compose's format. Values may refer to `environment` and `found`, and join the latter."""
     report.count(CHARACTERS, len(text), Place(file))
+    report.encrypted.note_sample_marks(text, file)
     variables = Variables(ChainMap(dict(environment), found), report)
     line = 1
     for match in DOTENV_ENTRY.finditer(text.replace("\r", "\n")):
@@ -83,6 +84,7 @@ def _unescaped(escape: re.Match[str]) -> str:
 def parse_literal(text: str, file: str, report: Report, *, is_secret: bool = False) -> Iterator[Entry]:
     """The entries of a file in Docker's format, which Compose calls `raw`."""
     report.encrypted.literal_files.add(file)
+    report.encrypted.note_sample_marks(text, file)
     report.count(CHARACTERS, len(text), Place(file))
     report.count(VALUES, text.count("\n") + 1, Place(file))
     for number, line in enumerate(text.split("\n"), start=1):
@@ -105,9 +107,9 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
 
     Plans show names. So a bare password, or base64 with its padding, must not pass for one.
     """
+    lines = set(text.splitlines())
     for name, value, place in parse_literal(text.replace("\r", "\n"), file, report, is_secret=True):
-        is_padding = set(value) == {"="} if value else not (name.isupper() or _LOWER_CASE_NAME.fullmatch(name))
-        if value is None or is_padding or not _SECRET_NAME.fullmatch(name):
+        if value is None or (may_be_no_variable(name, value) and variable_mark(name) not in lines):
             report.error(place, "expected NAME=VALUE in each line of a secret that is an env_file")
             continue
         if not is_raw and (_QUOTED.fullmatch(value) or _COMMENT.search(value) or value != value.strip()):
@@ -116,6 +118,17 @@ def parse_secret(text: str, file: str, report: Report, *, is_raw: bool) -> Itera
             )
         _warn_about_template(value, place, report)
         yield name, value, place
+
+
+def may_be_no_variable(name: str, value: str) -> bool:
+    """Whether the line `name=value` of a secret may be a stray password, or base64 with its padding."""
+    is_padding = set(value) == {"="} if value else not (name.isupper() or _NAME_OF_WORDS.fullmatch(name))
+    return is_padding or not _SECRET_NAME.fullmatch(name)
+
+
+def variable_mark(name: str) -> str:
+    """The comment by which skep vouches for a doubtful name that it has written itself."""
+    return f"# {name} is a variable"
 
 
 def _warn_about_template(value: str, place: Place, report: Report) -> None:

@@ -141,15 +141,15 @@ _PLACEHOLDER = re.compile(r"\$[{(A-Z_]|^\$[a-z_]+$|\{\{|^\{.*\}$|^%|^<|^env[.:]|
 _OTHER_KEY = re.compile(r"(?<!secret)(?<!api)(?<!access)(?<!private)(?<!encryption)(?<!app)keys?$", re.IGNORECASE)
 
 
-def has_password_setting(text: str) -> bool:
-    """Whether a file of settings has a password. Comments, and references to variables or files, do not count."""
+def passwords_in_settings(text: str) -> set[str]:
+    """The passwords in a file of settings. Comments, and references to variables or files, do not count."""
     active = _COMMENT_LINE.sub("", text)
     values = [match[1] for pattern in _STATEMENTS for match in pattern.finditer(active)]
     for match in _SETTING.finditer(active):
         value = match["quoted"] or match["bare"] or ""
         if is_password_variable(match["name"], value) and not _is_other_key(match["name"]):
             values.append(value)
-    return any(not _PLACEHOLDER.search(value) and not _NO_PASSWORD.fullmatch(value) for value in values)
+    return {value for value in values if not _PLACEHOLDER.search(value) and not _NO_PASSWORD.fullmatch(value)}
 
 
 def _is_other_key(name: str) -> bool:

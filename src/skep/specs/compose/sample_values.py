@@ -1,28 +1,18 @@
 """Finds the values that a published Compose file has as samples: its passwords, and `localhost` as its address."""
 
+import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.model.errors import Fault
+from skep.model.folder import ENV_SECRET, STACKS, SUFFIX
+from skep.specs.compose.password_texts import is_for_database, is_for_login, passwords_in, passwords_of
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Section
-from skep.specs.compose.variables import NESTING_MAX
 
-_PASSWORD_NAME = re.compile(
-    r"(PASSWORD|PASSWD|PASSPHRASE|(?<!BY)(?<!PROXY_)PASS|[_.]PWD?|SECRET|TOKEN|SALT|(?<!PUBLIC_)(?<!SITE_)KEY)"
-    r"S?(_BASE|_HASH)?$",
-    re.IGNORECASE,
-)
-"""Only the end of a name counts, so that `PASSWORD_FILE` and `TOKEN_TTL` do not."""
-
-_NO_PASSWORD = re.compile(r"|true|false|yes|no|on|off|none|null|\d{1,3}|(file:/*)?/[\w.-]+/[\w./-]+", re.IGNORECASE)
-"""Switches, counts and paths."""
-
-_LOGIN = re.compile(r"(?:://[^/@\s:]*+:(?=[^/@\s]++@)|\bpassword=)([^@;&\s]++)", re.IGNORECASE)
-"""The password in a URL or a connection string."""
-
-_DEFAULT = re.compile(r"\$\{(\w++):?-([^${}]*+)\}")
-_REFERENCE = re.compile(r"\$\$|\$\{[^${}]*+\}|\$\w++")
+_STACK = re.compile(rf"(?:^|/){STACKS}/([^/]+)/")
+_SERVER_PASSWORD = re.compile(r"(?:POSTGRES|POSTGRESQL|MYSQL|MARIADB|MONGO_INITDB|MONGODB)_(?:ROOT_)?PASSWORD")
 _ADDRESS_NAME = re.compile(r"UR[LI]|HOST|DOMAIN|ORIGIN|SERVER_?NAME|SITE|ENDPOINT|FQDN", re.IGNORECASE)
 _INNER_NAME = re.compile(r"BIND|LISTEN|INTERNAL|HEALTH", re.IGNORECASE)
 _LOCALHOST = re.compile(r"(?<![\w-])(localhost|127\.0\.0\.1)(?![\w.-])", re.IGNORECASE)
@@ -47,27 +37,87 @@ def find_sample_values(project: Section) -> SampleValues:
     passwords: dict[str, Place] = {}
     addresses: dict[str, Place] = {}
     for name, value, place in _variables(project):
-        for password in _written_passwords(name, value, place):
-            passwords.setdefault(_variable_to_set(name, password, place), place)
+        for variable in _written_passwords(name, value, place):
+            passwords.setdefault(variable, place)
         if domains and _is_local_address(name, value) and not any(domain in value for domain in domains):
             addresses.setdefault(name, place)
     return SampleValues(passwords, addresses)
 
 
-def warn_of_sample_values(project: Section, report: Report) -> None:
-    """Name the variables with sample values in one line, for the stack's first deploy."""
+def warn_of_sample_values(project: Section, report: Report) -> tuple[Fault, ...]:
+    """Name the variables with sample values, for the stack's first deploy. Returns the warnings about passwords."""
     found = find_sample_values(project)
-    advice = []
-    if found.passwords:
-        advice.append(
-            f"before the first deploy, choose your own {', '.join(found.passwords)} with `skep env set` and "
+    if found.local_addresses:
+        first = next(iter(found.local_addresses.values()))
+        advice = f"check whether the domain must replace localhost in {', '.join(found.local_addresses)}"
+        report.warn_occasionally(Place(first.file, first.line), advice, "")
+    warnings = [*_written_warnings(found.passwords, project), *_marked_warnings(project, report)]
+    for place, message in warnings:
+        report.warn_occasionally(place, message, "")
+    return tuple(report.encrypted.removed_from(place.fault(message)) for place, message in warnings)
+
+
+def _written_warnings(passwords: Mapping[str, Place], project: Section) -> Iterator[tuple[Place, str]]:
+    """The warning of the passwords that stand in a Compose file."""
+    if passwords:
+        first = next(iter(passwords.values()))
+        advice = (
+            f"before the first deploy, choose your own {', '.join(passwords)} with `skep env set` and "
             "`${NAME}`: everybody with the Compose file can read its passwords"
         )
-    if found.local_addresses:
-        advice.append(f"check whether the domain must replace localhost in {', '.join(found.local_addresses)}")
-    if advice:
-        first = next(iter((found.passwords or found.local_addresses).values()))
-        report.warn_occasionally(Place(first.file, first.line), ". Also ".join(advice), "")
+        yield Place(first.file, first.line), advice + _one_sided_note(passwords, project)
+
+
+def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, str]]:
+    """A warning for each encrypted file that still has passwords which the project has published."""
+    samples = report.encrypted.samples()
+    stack = match[1] if (match := _STACK.search(project.place.file)) else "STACK"
+    for file in dict.fromkeys(file for file, _, _ in samples):
+        names = [name for source, name, _ in samples if source == file]
+        secret = posixpath.basename(file).removesuffix(SUFFIX)
+        flag = "" if secret.endswith(ENV_SECRET) else f" --file {secret}"
+        command = f"skep env set {stack}{flag} {names[0] if len(names) == 1 else 'NAME'}"
+        advice = (
+            f"everybody with the project's files knows {', '.join(names)}. "
+            f"Before the first deploy, choose your own with `{command}`"
+        )
+        yield Place(file), advice + _one_sided_note(names, project) + _equality_note(file, samples)
+
+
+def _one_sided_note(names: Collection[str], project: Section) -> str:
+    """Name the passwords of a database that no other service gets. Changing one would lock the application out."""
+    services = project.section("services")
+    environments = {name: service.section("environment") for name, service in services.items()}
+    lonely: list[str] = []
+    for service, environment in environments.items():
+        own = {name: value for name, value in environment.items() if value and _SERVER_PASSWORD.fullmatch(name)}
+        others = [variables for other, variables in environments.items() if other != service]
+        known = {one for other in others for name, value in other.items() for one in passwords_of(name, value or "")}
+        if others and known.isdisjoint(own.values()):
+            lonely += (one for name in own for one in _sources(name, environment.at(name)) if one in names)
+    if not lonely:
+        return ""
+    listed = ", ".join(dict.fromkeys(lonely))
+    return f". Only the database gets {listed}, so change the application's own setting or default with it"
+
+
+def _sources(name: str, place: Place) -> list[str]:
+    """The variables that give a service's variable its value."""
+    return re.findall(r"\$\{?(\w+)", place.template) or [name]
+
+
+def _equality_note(file: str, samples: Sequence[tuple[str, str, str]]) -> str:
+    """Name the variables that hold both sides of a database's password, of which this file has one."""
+    holders: dict[str, list[tuple[str, str]]] = {}
+    for source, name, value in samples:
+        for password in () if is_for_login(name) else sorted(passwords_of(name, value)):
+            holders.setdefault(password, []).append((source, name))
+    notes = []
+    for group in holders.values():
+        names = [name if source == file else f"{name} of {source}" for source, name in group if is_for_database(name)]
+        if len(names) > 1 and any(source == file for source, _ in group):
+            notes.append(f". Keep one password in {' and '.join(names)}")
+    return "".join(notes)
 
 
 def _variables(project: Section) -> Iterator[tuple[str, str, Place]]:
@@ -78,29 +128,12 @@ def _variables(project: Section) -> Iterator[tuple[str, str, Place]]:
 
 
 def _written_passwords(name: str, value: str, place: Place) -> list[str]:
-    """The passwords in a value that the Compose file alone gives away."""
+    """The variables to set for the passwords in a value that the Compose file alone gives away."""
     if not place.path:  # a line of an env file, of which `plain_passwords.py` warns
         return []
-    written = _without_variables(place.template).removeprefix(f"{name}=") if place.template else value
-    return sorted(_passwords(name, value) & _passwords(name, written))
-
-
-def _passwords(name: str, value: str) -> set[str]:
-    if _PASSWORD_NAME.search(name) and not _NO_PASSWORD.fullmatch(value):
-        return {value}
-    return set(_LOGIN.findall(value))
-
-
-def _without_variables(template: str) -> str:
-    """The text that a template gives if no variable is set."""
-    for _ in range(NESTING_MAX):
-        template = _DEFAULT.sub(r"\2", template)
-    return _REFERENCE.sub(lambda match: "$" if match[0] == "$$" else "", template)
-
-
-def _variable_to_set(name: str, password: str, place: Place) -> str:
-    """The variable whose default is this password, or else the service's own variable."""
-    return next((match[1] for match in _DEFAULT.finditer(place.template) if match[2] == password), name)
+    template = place.template.removeprefix(f"{name}=") or value.replace("$", "$$")
+    actual = passwords_of(name, value)
+    return [password.default_of or name for password in passwords_in(name, template) if password.text in actual]
 
 
 def _is_local_address(name: str, value: str) -> bool:

@@ -1,0 +1,80 @@
+"""Makes secrets of a project's settings files that have a password, whether they are mounts or configs."""
+
+import posixpath
+
+from skep.installation.projects.draft import Draft, Override, as_written
+from skep.installation.projects.project import escaped
+from skep.installation.projects.samples import committed_text
+from skep.model.folder import ENV_FILE, SUFFIX
+from skep.model.user_text import decode
+from skep.specs.compose.objects import DATA_KIB_LIMIT
+from skep.specs.compose.password_texts import passwords_in_settings
+from skep.specs.compose.paths import SCRIPT_MODE
+from skep.specs.compose.shapes import Section
+
+
+def needs_secret(draft: Draft, path: str, content: bytes) -> bool:
+    """Whether a settings file must be encrypted for its passwords. Warns of one that no secret can hold.
+
+    A file of which the stack already has a copy stays one.
+    """
+    if posixpath.normpath(draft.place(path)) in draft.previous.copies or not _passwords(content):
+        return False
+    if len(content) < DATA_KIB_LIMIT["secrets"] * 1024:
+        return True
+    name = draft.project.files.relative(path)
+    draft.warnings.append(f"the copy of {name} has a password, and is too large for a secret: move the password out")
+    return False
+
+
+def secret_mounts(draft: Draft, service: str, path: str, content: bytes, target: str) -> list[str]:
+    """Give a service a file as a secret, and return its entries for `volumes`. Only `secrets` has a script's mode."""
+    if path == draft.project.dotenv:
+        return [f"./{ENV_FILE}:{escaped(target)}:ro"]
+    file = encrypt_file(draft, path, content)
+    if not content.startswith(b"#!"):
+        return [f"{file}:{escaped(target)}:ro"]
+    key = posixpath.basename(file).removesuffix(SUFFIX)
+    draft.section("secrets", key)["file"] = file
+    _add_secret(draft, service, {"source": key, "target": escaped(target), "mode": SCRIPT_MODE})
+    return []
+
+
+def replace_config(draft: Draft, key: str, definition: Section, content: bytes) -> None:
+    """Give the services that have a config a secret at the same path instead."""
+    document = draft.project.document
+    file = encrypt_file(draft, definition["file"], content)
+    secret = posixpath.basename(file).removesuffix(SUFFIX)
+    kept = {name: as_written(definition, name) for name in definition if name in ("labels", "template_driver")}
+    draft.section("secrets")[secret] = {**kept, "file": file}
+    draft.section("configs")[key] = Override({"content": f"replaced by the secret {secret}"})
+    for name, service in (document.section("services") | document.section("disabled")).items():
+        references = service.get("configs", ())
+        for reference in (one for one in references if one["source"] == key):
+            target = posixpath.join("/", str(as_written(reference, "target")) if reference.get("target") else key)
+            _add_secret(draft, name, {**_written(reference), "source": secret, "target": target})
+            others = [_written(one) for one in references if one["source"] not in draft.section("configs")]
+            draft.section("services", name)["configs"] = Override([*others])
+
+
+def encrypt_file(draft: Draft, path: str, content: bytes) -> str:
+    """Add the secret for a whole file, and return its path. A first `add` warns if the project has published it."""
+    file = draft.encrypt(path, content)
+    if not draft.previous.exists and content.strip() and committed_text(path) == decode(content, "replace"):
+        command = f"skep secret set {posixpath.basename(file).removesuffix(SUFFIX)} --replace --raw < FILE"
+        name = draft.project.files.relative(path)
+        draft.warnings.append(f"everybody with the project's git knows {name}. For your own, run `{command}`")
+    return file
+
+
+def _passwords(content: bytes) -> set[str]:
+    text = decode(content, "replace")
+    return set() if "\0" in text else passwords_in_settings(text)
+
+
+def _written(reference: Section) -> dict[str, object]:
+    return {name: as_written(reference, name) for name in reference}
+
+
+def _add_secret(draft: Draft, service: str, reference: dict[str, object]) -> None:
+    draft.section("services", service).setdefault("secrets", []).append(reference)
