@@ -16,7 +16,7 @@ from skep.specs.compose.env_files import (
     parse_secret,
     variable_mark,
 )
-from skep.specs.compose.report import Report
+from skep.specs.compose.report import Report, without_floods
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
 NAME_RULE = "a name has letters, digits and _ . - and starts with a letter or _"
@@ -69,7 +69,7 @@ class EnvText:
                 yield Line(entry[0].removesuffix("\n") + "\n", entry["name"] or "", is_assignment)
             number += entry[0].count("\n")
         if faults:
-            raise InvalidError(faults)
+            raise InvalidError(without_floods(faults))
 
     def _assignment(self, name: str, value: str) -> str:
         return f'{name}="{value.translate(_ESCAPES)}"\n' if needs_quotes(value) else f"{name}={value}\n"
