@@ -144,7 +144,7 @@ def test_every_command_in_the_source_is_in_the_table() -> None:
         ('say(f"skep node drain {node}")', "no such command"),
         ('Problem(command="skep cordon")', "no such command"),
         ('say(f"Run `skep {kind} undo {name}`")', "no such command"),
-        ('say("Run `skep deploy " "shop --prune`")', "there is no --prune"),
+        ('say("Run `skep deploy " "shop --purge`")', "there is no --purge"),
         ('say("To go on, run: git push && skep source sync --yes")', "there is no --yes"),
         ('say("Run `skep rollback shop web`")', "too many arguments"),
         ('say("Run `skep stack rollback {name}`")', "it has a short form"),

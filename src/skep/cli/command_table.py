@@ -633,6 +633,7 @@ COMMANDS = (
             switch("no_build", "--no-build", help="Keep the running builds. Needs no source."),
             switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer copy of the folder."),
             switch("adopt", "--adopt", help="Take over running services of these stacks."),
+            switch("prune", "--prune", help="Remove the services that are no longer in the stacks' files."),
             *FOLDER_DEPLOYS,
         ],
         client=False,

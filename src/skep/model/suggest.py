@@ -90,6 +90,11 @@ def deploy_by_hand(
     )
 
 
+def prune(site: SiteKind, stack: str) -> str:
+    """Deploy a stack, and remove the services that are no longer in its files."""
+    return f"skep deploy {stack} --prune" if site is SiteKind.FOLDER else deploy_by_hand(site, stack, prune=True)
+
+
 def take_back(site: SiteKind, stack: str) -> str:
     """Replace another tool's deploy, which an install and a sync would leave alone."""
     return deploy(site, stack) if site is SiteKind.FOLDER else deploy_by_hand(site, stack)

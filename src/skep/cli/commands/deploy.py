@@ -31,6 +31,7 @@ def deploy(names: Sequence[str], **flags: bool) -> None:
       skep deploy
       skep deploy shop --yes
       skep deploy shop --no-build
+      skep deploy shop --prune
       skep deploy shop -C ../prod --dry-run
     """
     with interruptible():

@@ -133,10 +133,13 @@ def _deployable_settings(secrets: Secrets) -> FolderSettings:
     return settings
 
 
-def _options(*, pull: bool, adopt: bool, no_backup: bool, no_build: bool, rollback_on_failure: bool) -> StackOptions:
+def _options(
+    *, pull: bool, adopt: bool, prune: bool, no_backup: bool, no_build: bool, rollback_on_failure: bool
+) -> StackOptions:
     return StackOptions(
         why="skep deploy --no-build" if no_build else "skep deploy",
         adopt=adopt,
+        prune=prune,
         no_backup=no_backup,
         rollback_on_failure=rollback_on_failure,
         pull=Pull.TOO if pull else Pull.NO,

@@ -22,7 +22,7 @@ from skep.specs.parse import SourceFile, parse
 
 def _instead(command: str, stack: str, site: SiteKind) -> str:
     """The advice for a command that a stack's workload refuses."""
-    prune = suggest.deploy_by_hand(site, stack, prune=True)
+    prune = suggest.prune(site, stack)
     advice = {
         "apply": f"Change the stack file, and {suggest.to_release(site, stack)}",
         "delete": f"Deploy a file without it, with `{prune}`, or run `skep stack rm {stack}`",

@@ -379,7 +379,7 @@ def _deploy_words(facts: ObjectFacts) -> dict[str, str]:
     return {
         "deploy": suggest.deploy(site, stack),
         "deploy_unchanged": suggest.deploy_by_hand(site, stack),
-        "prune": suggest.deploy_by_hand(site, stack, prune=True),
+        "prune": suggest.prune(site, stack),
         "take_back": suggest.take_back(site, stack),
     }
 

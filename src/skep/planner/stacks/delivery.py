@@ -29,6 +29,8 @@ class Verdict(Enum):
     DELIVERED = auto()
     MOVED = auto()
     """It is delivered, but `skep install --pull` has not found all of its tags unchanged."""
+    PRUNABLE = auto()
+    """It is delivered, but `skep deploy --prune` has found parts that are in no file."""
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()

@@ -105,10 +105,7 @@ def taken_domains(
 
 def _taken(domain: str, rival: Reachable, *, is_orphan: bool) -> str:
     if is_orphan:
-        return (
-            f"{domain} still belongs to {rival.name}, which is in no file. "
-            "Remove that service with `skep stack deploy --prune`"
-        )
+        return f"{domain} still belongs to {rival.name}, which is in no file. Use --prune to remove that service"
     place = f" in stack {rival.stack}" if rival.stack else ""
     return (
         f"{domain} also belongs to {rival.name}{place}, and either could get the other's visitors. Choose another "

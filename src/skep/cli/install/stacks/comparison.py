@@ -20,6 +20,7 @@ class Comparison:
     def __init__(self, server: StackServer) -> None:
         options = server.options
         self._pull = options.pull
+        self._prune = options.prune
         self._named = options.named
         self._builds_again = options.builds_again
         self._flags = " --no-build" if options.no_build else ""
@@ -31,9 +32,9 @@ class Comparison:
         self.commits = self._found.commits
         self.generations = {name: one.generation for name, one in self._found.stacks.items() if name in self._stacks}
         self.verdicts = {name: self._verdict(name) for name in self._stacks}
-        if self._pull is not Pull.NO:
+        if self._pull is not Pull.NO or self._prune:
             delivered = [name for name, verdict in self.verdicts.items() if verdict is Verdict.DELIVERED]
-            self.verdicts |= {name: Verdict.MOVED for name in delivered if self._may_have_moved(server, name)}
+            self.verdicts |= {name: self._planned_verdict(server, name) for name in delivered}
         self.due = {name: stack for name, stack in self._stacks.items() if self._is_due(self.verdicts[name])}
         self.specs = [stack.spec for stack in self.due.values()]
         self.needs = needs_of(self.specs, self._last.values())
@@ -49,17 +50,22 @@ class Comparison:
     def _is_due(self, verdict: Verdict) -> bool:
         return verdict is Verdict.MOVED if self._pull is Pull.ONLY else verdict.deploys
 
-    def _may_have_moved(self, server: StackServer, name: str) -> bool:
-        """Whether a tag of a delivered stack has moved. A refused lookup counts, so that its deploy reports it."""
+    def _planned_verdict(self, server: StackServer, name: str) -> Verdict:
+        """Whether --pull or --prune changes a delivered stack. A refused plan counts, so that its deploy reports it."""
+        pulls = self._pull is not Pull.NO
         try:
             plan = server.plan(name, [self._stacks[name]])
         except CommandError as error:
             if is_outage(error):
                 raise
-            return True
-        if not plan.may_change_image:
+            return Verdict.MOVED if pulls else Verdict.PRUNABLE
+        if pulls and plan.may_change_image:
+            return Verdict.MOVED
+        if self._prune and plan.removes:
+            return Verdict.PRUNABLE
+        if pulls:
             self._lookup_notes += (plain(f"stack/{name}: {remark}") for remark in plan.remarks)
-        return plan.may_change_image
+        return Verdict.DELIVERED
 
     def required_generations(self, names: Iterable[str]) -> dict[str, int]:
         """The generations that keep a pull from undoing a push that has come in between."""
@@ -121,9 +127,12 @@ class Comparison:
             yield f"unchanged in the folder, but {deployed.trouble}"
         declared = {service.name for service in self._stacks[name].spec.contents.services}
         extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
-        if extra:
-            advice = f"To remove them: `{self._command_by_hand(name, prune=True)}`"
-            yield f"these services are not in the folder, and stay: {', '.join(extra)}. {advice}"
+        if extra and not (self._prune and name in self.due):
+            names = (f"{orphan} (still scheduled)" if orphan in self._found.scheduled else orphan for orphan in extra)
+            yield (
+                f"these services are not in the folder, and stay: {', '.join(names)}. A renamed one runs twice. "
+                f"To remove them: `{self._pruning_command(name)}`"
+            )
 
     def abandoned(self, renewed: Collection[str] = ()) -> list[str]:
         """A failure for each stack that was changed or rolled back before its deploy from the folder had succeeded.
@@ -201,6 +210,11 @@ class Comparison:
         if self._needs_install:
             return self._command_by_hand(name)
         return suggest.deploy(SiteKind.FOLDER, name) + self._flags
+
+    def _pruning_command(self, name: str) -> str:
+        if self._needs_install:
+            return self._command_by_hand(name, prune=True)
+        return suggest.prune(SiteKind.FOLDER, name) + self._flags
 
     def _command_by_hand(self, name: str, *, prune: bool = False) -> str:
         return suggest.deploy_by_hand(SiteKind.FOLDER, name, file=self._stacks[name].file, prune=prune)

@@ -66,8 +66,8 @@ def deliver_stacks(
         deploys.finish(found.due[name], goal)
     with deploys.noting_failure("the stacks could not be listed: "):
         is_stale = bool(found.due) and options.pull is not Pull.ONLY
-        without_pull = replace(server, options=replace(options, pull=Pull.NO))
-        after = deploys.with_retries(lambda: Comparison(without_pull)) if is_stale else found
+        by_marks = replace(server, options=replace(options, pull=Pull.NO, prune=False))
+        after = deploys.with_retries(lambda: Comparison(by_marks)) if is_stale else found
         _print(note for note in after.notes() if note not in told)
     if failures := [*deploys.failures, *found.abandoned()]:
         raise CommandError("\n".join(failures))

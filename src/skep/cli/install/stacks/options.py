@@ -23,6 +23,7 @@ class StackOptions:
     """The flags of a command, and the facts that only the folder has.
 
     why: the command, for the stacks' histories.
+    prune: remove the services, networks, configs and secrets that are no longer in the stacks' files.
     named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
     skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
     has_source: the folder has a git source, so `skep deploy` is no remedy.
@@ -36,6 +37,7 @@ class StackOptions:
     why: str = WHY
     timeout_s: float = WAIT_S
     adopt: bool = False
+    prune: bool = False
     no_backup: bool = False
     rollback_on_failure: bool = False
     pull: Pull = Pull.NO

@@ -29,6 +29,7 @@ _ACTIONS = {
     Verdict.INCOMPLETE: "deploy again, because parts of it are missing from the Swarm",
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
     Verdict.MOVED: "deploy again, because of --pull",
+    Verdict.PRUNABLE: "deploy again, because of --prune",
     Verdict.NAMED: "deploy again",
 }
 

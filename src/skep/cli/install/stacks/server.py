@@ -70,6 +70,7 @@ class ServerObjects:
     """The server's stacks and deliveries by name, its workloads outside stacks, and the stacks of other tools.
 
     commits: those of the workloads' builds, by their full names.
+    scheduled: the full names of the jobs that have a schedule.
     """
 
     stacks: Mapping[str, DeployedStack]
@@ -77,6 +78,7 @@ class ServerObjects:
     workloads: Sequence[str]
     unmanaged: Sequence[str]
     commits: Mapping[str, str]
+    scheduled: Collection[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,7 @@ class DeployEffects:
     other_rows: the `rows` without those images, and without the services that have nothing else to show.
     failed_before: the services that get an image whose last release has failed.
     sets_ports: it creates or adopts a service, or changes the ports of one.
+    removes: it removes a service, network, config or secret.
     has_old_defaults: an older server has made the plan, without the stack's new defaults.
     """
 
@@ -102,6 +105,7 @@ class DeployEffects:
     other_rows: Sequence[str]
     backs_up: bool
     sets_ports: bool
+    removes: bool = False
     has_old_defaults: bool = False
 
     @property
@@ -134,6 +138,7 @@ class StackServer:
             workloads=[view["name"] for view in views if view["kind"] == "workload" and not view["stack"]],
             unmanaged=[view["name"] for view in unmanaged if view["name"] not in skipped],
             commits={view["name"]: view.get("imageCommit", "") for view in views if view["kind"] == "workload"},
+            scheduled={view["name"] for view in views if view["kind"] == "workload" and view.get("schedule")},
         )
 
     def plan(self, name: str, request: Sequence[FolderStack]) -> DeployEffects:
@@ -213,6 +218,8 @@ class StackServer:
         """Post the stacks to `route`. The server's faults are raised with their files and lines."""
         if self.options.rollback_on_failure:
             stacks = [replace(stack, spec=replace(stack.spec, rollback_on_failure=True)) for stack in stacks]
+        if self.options.prune:
+            stacks = [replace(stack, spec=replace(stack.spec, prune=True)) for stack in stacks]
         try:
             return self.client.post(f"{route}?large=true", {"files": files_of(stacks), **body}, FILES_TIMEOUT_S)
         except ServerRefusalError as refusal:
@@ -284,7 +291,7 @@ def _deployed_stack(view: View) -> DeployedStack:
 
 
 def _effects(result: View, builds: Sequence[ServiceBuild], *, are_built: bool) -> DeployEffects:
-    """Parse a plan or a change. The rows of orphans are left out: they name --prune, which an install lacks.
+    """Parse a plan or a change. The rows of orphans are left out, since the comparison's notes name them.
 
     builds: those that the command makes.
     """
@@ -311,6 +318,7 @@ def _effects(result: View, builds: Sequence[ServiceBuild], *, are_built: bool) -
         other_rows=rows if plan["unreachable"] else other_rows,
         backs_up=plan.get("backsUp", False),
         sets_ports=plan["unreachable"] or any(map(_sets_ports, services)),
+        removes=any(part["change"] == "removed" for part in (*services, *plan["objects"])),
     )
 
 

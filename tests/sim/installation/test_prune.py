@@ -1,0 +1,98 @@
+"""`skep deploy --prune`, and the orphans that stay without it, through the real API on a simulated Swarm."""
+
+from typing import Any
+
+import pytest
+
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks.options import StackOptions
+from skep.installation.stack_files import other_stacks
+from skep.model.risks import Road
+from tests.sim.installation.roads import Result, Roads, Stacks
+from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
+from tests.sim.installation.test_deploy import release_of
+from tests.sim.installation.test_deploy import site as site  # noqa: PLC0414 - a fixture
+from tests.sim.installation.test_risks import DATA, stack
+
+pytestmark = pytest.mark.slow
+
+WEB = {"image": "web:1"}
+JOB = {"image": "web:1", "deploy": {"replicas": 0}, "x-skep": {"schedule": "0 3 * * *"}}
+
+
+def shop(**services: Any) -> Stacks:
+    return {"shop": {"services": {"web": WEB, **services}}}
+
+
+def deploy(roads: Roads, *names: str, prune: bool = False, is_short: bool = False) -> Result:
+    """Plan and deploy. The result has the plan and the error."""
+    roads.laptop.steps = []
+    skipped = other_stacks(roads.laptop.folder, names)
+    release = release_of(
+        roads, StackOptions(timeout_s=120, named=names, skipped=skipped, prune=prune, is_short=is_short)
+    )
+    plan = "\n".join(release.preview([]).sections["Stacks"])
+    try:
+        release.deliver(lambda: None)
+    except CommandError as error:
+        return Result(False, f"{plan}\n{error}")
+    return Result(True, plan)
+
+
+def workloads(roads: Roads) -> set[str]:
+    return {view["name"] for view in roads.laptop.get("/v1/workloads")}
+
+
+@pytest.mark.parametrize("is_short", [False, True])
+def test_a_renamed_job_and_worker_are_named_until_they_are_pruned(site: Roads, is_short: bool) -> None:
+    site.start(Road.INSTALL, shop(report=JOB, worker=WEB))
+    site.write(shop(summary=JOB, queue=WEB))
+    for _ in range(2):
+        told = deploy(site, "shop", is_short=is_short).told
+        assert "stay: shop_report (still scheduled), shop_worker. A renamed one runs twice" in told
+        assert "`skep deploy shop --prune`" in told
+
+    pruned = deploy(site, "shop", prune=True, is_short=is_short)
+    assert pruned.has_succeeded, pruned.told
+    assert "because of --prune" in pruned.told and pruned.told.count("shop_report") == 1 and "stay" not in pruned.told
+    assert workloads(site) == {"shop_web", "shop_summary", "shop_queue"}
+
+    for prune in (True, False):
+        assert deploy(site, "shop", prune=prune) == Result(True, "")
+        assert not site.laptop.steps
+
+
+def test_a_prune_holds_for_one_deploy_of_the_named_stacks(site: Roads) -> None:
+    wiki = stack(name="wiki", service="old")
+    site.start(Road.INSTALL, {**shop(one=WEB, two=WEB), **wiki})
+    site.write({**shop(two=WEB), **stack(name="wiki")})
+    assert deploy(site, "shop", prune=True).has_succeeded
+    assert workloads(site) == {"shop_web", "shop_two", "wiki_old"}
+    site.write({**shop(), **wiki})
+    assert deploy(site).has_succeeded
+    assert "shop_two" in workloads(site)
+
+
+def test_the_prune_that_a_refusal_advises_hands_a_volume_over(site: Roads) -> None:
+    site.start(Road.INSTALL, DATA)
+    site.write(stack("data:/data", service="app"))
+    refused = deploy(site, "shop")
+    assert not refused.has_succeeded and "Use --prune" in refused.told and "`skep deploy shop --prune`" in refused.told
+    assert deploy(site, "shop", prune=True).has_succeeded
+    assert workloads(site) == {"shop_app"}
+
+
+def test_a_prune_passes_no_block(site: Roads) -> None:
+    site.start(Road.INSTALL, DATA)
+    site.write(stack("files:/data", service="app"))
+    blocked = deploy(site, "shop", prune=True)
+    assert not blocked.has_succeeded and "would start empty" in blocked.told
+    assert workloads(site) == {"shop_web"}
+
+
+def test_a_prune_leaves_an_unnamed_stack_that_was_rolled_back(site: Roads) -> None:
+    site.start(Road.INSTALL, shop(worker=WEB))
+    site.start(Road.INSTALL, stack("", "web:2"))
+    site.command("rollback")
+    assert not deploy(site, prune=True).has_succeeded
+    assert workloads(site) == {"shop_web", "shop_worker"}
