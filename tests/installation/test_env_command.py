@@ -104,7 +104,7 @@ def test_a_plain_file_is_encrypted_and_its_old_content_kept(secrets: Secrets, en
     ("line", "words"),
     [
         ("set shop B=1 A=$sesame", "needs quotes"),
-        ("set shop A={{sesame", "template"),
+        ("set shop A=sesame{{.Task.Slot}}", "template"),
         ("set shop A=\udcffsesame", "UTF-8"),
         ("set shop A sesame", "NAME=VALUE"),
         ("set shop sesame!", "a name"),

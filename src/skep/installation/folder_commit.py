@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.checkout import git_output
+from skep.installation.checkout import git_error, git_output
 from skep.model.folder import BUILDS_FILE, MACHINES_FILE, MARKER_FILE, SECRETS, SUFFIX
 from skep.model.installation import Ancestry
 from skep.system.server_socket import CONFIG_NAME
@@ -60,7 +60,7 @@ class FolderCommit:
     def ancestry_of(self, commits: frozenset[str]) -> Ancestry:
         """Relate these commits to `head`."""
         if not self.head:
-            return Ancestry()
+            return Ancestry(git_error=git_error(self.path) if commits else "")
         contained = frozenset(filter(self._contains, commits))
         left = frozenset(filter(self._has_left, commits - contained))
         return Ancestry(contained, left, has_loose_serial=self.changed_fields == _SERIAL_FIELDS)

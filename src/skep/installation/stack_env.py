@@ -11,6 +11,7 @@ from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.specs.compose.env_edits import EnvText, needs_quotes
 from skep.specs.compose.folder import read_folder
 from skep.specs.compose.reader import Stack
+from skep.specs.compose.templates import stays_text
 from skep.system.files import lock_folder
 
 Values = Mapping[str, str | None]
@@ -114,7 +115,7 @@ def _input_errors(text: EnvText, values: Values, file: str) -> Iterator[Fault]:
                 yield Fault(f"has no variable {name}{did_you_mean(name, text.names())}", file=file)
         elif "\0" in value or value.encode(errors="replace").decode() != value:
             yield Fault(f"the value of {name} is not UTF-8 text. {advice}")
-        elif "{{" in value:
+        elif not stays_text(value):
             yield Fault(f"the value of {name} has {{{{, which a Swarm reads as the start of a template. {advice}")
 
 

@@ -4,15 +4,13 @@ import posixpath
 from collections.abc import Iterator
 from pathlib import Path
 
-from skep.installation.builds.contexts import CopiedFiles
+from skep.installation.builds.contexts import CopiedFiles, dockerfile_text
 from skep.installation.checkout import git_output
-from skep.installation.projects.dockerfile import DOCKERFILE, Copy, Stage, read_stage, read_stages
+from skep.installation.projects.dockerfile import Copy, Stage, read_stage, read_stages
 from skep.model.databases import is_within
 from skep.model.json import object_at
-from skep.model.user_text import decode
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.paths import PLACEHOLDERS
-from skep.system.files import read_limited
 
 _PACKAGES = ("node_modules", "vendor", "bundle", ".venv", "venv", "site-packages")
 """The folders that a `RUN` fills with the project's dependencies."""
@@ -27,7 +25,7 @@ class ImageFiles:
     def __init__(self, context: Path, build: ServiceBuild) -> None:
         self._context = context
         self._copied = CopiedFiles(context, build)
-        self._text = _dockerfile(context, build)
+        self._text = dockerfile_text(context, build)
         arguments = {name: str(value) for name, value in object_at(build.keys, "args").items()}
         self._stages = read_stages(self._text, arguments)
         self._final = read_stage(self._text, str(build.keys.get("target", "")), arguments)
@@ -67,15 +65,6 @@ class ImageFiles:
         else:
             files = self._copied.below(pattern)
         return any(posixpath.basename(file) not in PLACEHOLDERS for file in files)
-
-
-def _dockerfile(context: Path, build: ServiceBuild) -> str:
-    """The text of a build's Dockerfile. Empty if it is unreadable, which the build reports."""
-    try:
-        path = context / str(build.keys.get("dockerfile", DOCKERFILE))
-        return str(build.keys.get("dockerfile_inline", "")) or decode(read_limited(path), "replace")
-    except OSError:
-        return ""
 
 
 def _target(copy: Copy) -> str:

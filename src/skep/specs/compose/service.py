@@ -15,6 +15,7 @@ from skep.specs.compose.mounts import mount_body
 from skep.specs.compose.ports import endpoint_spec
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import Section
+from skep.specs.compose.templates import for_swarm, values_for_swarm
 from skep.specs.short_forms import NAME_MAX, image_fault
 
 FILE_MODE = 0o444
@@ -92,7 +93,6 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
         configs.append({"Runtime": {}, "ConfigName": credentials["Config"]})
     added = _capabilities(service.get("cap_add", []))
     dropped = _capabilities(service.get("cap_drop", []))
-    environment = service.section("environment")
     ulimits = service.section("ulimits")
     if service.get("entrypoint") == []:
         namespace.report.warn(service.at("entrypoint"), "ignored: an empty entrypoint leaves the image's in place")
@@ -100,6 +100,7 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
         "Image": _image(service, namespace.report),
         "Labels": namespace.labels(service),
         **renamed(service, _CONTAINER),
+        **omit_empty(Hostname=for_swarm(service.get("hostname", ""), service.at("hostname"), namespace.report)),
         "Privileges": {
             "CredentialSpec": credentials,
             "SELinuxContext": None,
@@ -113,8 +114,8 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
             Healthcheck=_healthcheck(service.get("healthcheck"), namespace.report),
         ),
         **omit_empty(
-            Env=sorted(name if value is None else f"{name}={value}" for name, value in environment.items()),
-            Mounts=[mount_body(mount, namespace) for mount in service.get("volumes", ())],
+            Env=_variables(service.section("environment"), namespace.report),
+            Mounts=[_mount(mount, namespace) for mount in service.get("volumes", ())],
             Secrets=_sorted(_references(service, "secrets", "SecretName", namespace), "SecretName"),
             Configs=_sorted(configs, "ConfigName"),
             CapabilityAdd=sorted(added),
@@ -122,6 +123,17 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
             Ulimits=[{"Name": name, "Hard": one["hard"], "Soft": one["soft"]} for name, one in sorted(ulimits.items())],
         ),
     }
+
+
+def _variables(environment: Section, report: Report) -> list[str]:
+    return sorted(
+        name if value is None else f"{name}={for_swarm(value, environment.at(name), report)}"
+        for name, value in environment.items()
+    )
+
+
+def _mount(mount: Section, namespace: Namespace) -> Json:
+    return values_for_swarm(mount_body(mount, namespace), mount.place, namespace.report)
 
 
 def _sorted(bodies: list[JsonObject], field: str) -> list[JsonObject]:
