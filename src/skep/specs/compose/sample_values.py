@@ -86,19 +86,25 @@ def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, 
 
 def _one_sided_note(names: Collection[str], project: Section) -> str:
     """Name the passwords of a database that no other service gets. Changing one would lock the application out."""
-    services = project.section("services")
-    environments = {name: service.section("environment") for name, service in services.items()}
+    environments = {name: service.section("environment") for name, service in project.section("services").items()}
     lonely: list[str] = []
     for service, environment in environments.items():
         own = {name: value for name, value in environment.items() if value and _SERVER_PASSWORD.fullmatch(name)}
         others = [variables for other, variables in environments.items() if other != service]
-        known = {one for other in others for name, value in other.items() for one in passwords_of(name, value or "")}
+        known = {password for variables in others for password in _client_passwords(variables)}
         if others and known.isdisjoint(own.values()):
             lonely += (one for name in own for one in _sources(name, environment.at(name)) if one in names)
     if not lonely:
         return ""
     listed = ", ".join(dict.fromkeys(lonely))
     return f". Only the database gets {listed}, so change the application's own setting or default with it"
+
+
+def _client_passwords(environment: Section) -> Iterator[str]:
+    """The passwords with which a service may connect to a database."""
+    for name, value in environment.items():
+        if value and not is_for_login(name):
+            yield from passwords_of(name, value)
 
 
 def _sources(name: str, place: Place) -> list[str]:
@@ -116,7 +122,7 @@ def _equality_note(file: str, samples: Sequence[tuple[str, str, str]]) -> str:
     for group in holders.values():
         names = [name if source == file else f"{name} of {source}" for source, name in group if is_for_database(name)]
         if len(names) > 1 and any(source == file for source, _ in group):
-            notes.append(f". Keep one password in {' and '.join(names)}")
+            notes.append(f". If {' and '.join(names)} are for one database, keep their passwords equal")
     return "".join(notes)
 
 
