@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
-from skep.installation.projects.samples import published_passwords, sample_marks
+from skep.installation.projects.samples import published_passwords, sample_marks, variables_in, written_variables
 from skep.installation.projects.settings_secrets import encrypt_file, needs_secret, replace_config
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, ENV_SECRET
@@ -36,7 +36,7 @@ def is_confidential(project: Project, path: str, content: bytes, target: str = "
 def take_files(draft: Draft) -> None:
     """Copy or encrypt all files but the mounted ones. Raises RefusedError or InvalidError."""
     project = draft.project
-    replacement = replace_passwords(draft, _dotenv_variables(project))
+    replacement = replace_passwords(draft, variables_in(_text(project, project.dotenv)))
     for path, content in project.texts.items():
         if path not in project.variable_files:
             draft.copy(path, replacement.texts.get(path, content))
@@ -59,7 +59,7 @@ def _take_dotenv(draft: Draft, added: Mapping[str, str], published: set[str]) ->
     if project.dotenv in project.texts:
         draft.secrets[name] = project.texts[project.dotenv]
         draft.origins[name] = project.files.relative(project.dotenv)
-    marks = "" if draft.previous.exists else sample_marks(_dotenv_variables(project), published)
+    marks = "" if draft.previous.exists else sample_marks(written_variables(_text(project, project.dotenv)), published)
     marks += "".join(sample_mark(variable, value) for variable, value in added.items())
     if marks:
         draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added) + marks)
@@ -71,12 +71,6 @@ def _appended(content: bytes, lines: str) -> bytes:
     line_end = "\r\n" if "\r\n" in text else "\n"
     separator = line_end if text and not text.endswith("\n") else ""
     return (text + separator + lines.replace("\n", line_end)).encode()
-
-
-def _dotenv_variables(project: Project) -> dict[str, str]:
-    variables: dict[str, str] = {}
-    list(parse_dotenv(_text(project, project.dotenv), ENV_FILE, {}, variables, Report(as_compose=True)))
-    return variables
 
 
 def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None:
@@ -103,7 +97,7 @@ def _env_files(draft: Draft, service: str, published: set[str]) -> Iterator[obje
     """The entries of a service's `env_file`. A secret is read literally, so its quotes and variables are resolved."""
     project = draft.project
     report = Report(as_compose=True)
-    variables = _dotenv_variables(project) | {PROJECT_NAME: draft.name}
+    variables = variables_in(_text(project, project.dotenv)) | {PROJECT_NAME: draft.name}
     known = _own_variables(project, service) | variables
     found: dict[str, str] = {}
     for source in project.env_files[service]:

@@ -35,9 +35,10 @@ _COUNT = re.compile(r"(?:TOKENS|KEYS)=\d+$", re.IGNORECASE)
 _ARGUMENT = r"""(?:"([^"\n]++)"|'([^'\n]++)'|([^\s"'`;&|<>()\\-][^\s"'`;&|<>()\\]*+))"""
 _OPTION = r"--(?:requirepass|masterauth|(?!no-|skip-|ask-)(?:[a-z.-]{1,40}[.-])?(?:password|pass|secret|token))"
 _URL_LOGIN = re.compile(r"""://[^/@\s:"']*+:([^/\s"',?]+)@""")
+_MYSQL_ADDRESS = re.compile(r"""(?:^|[\s="'])[\w.\x01-]{1,64}+:([^\s@]{1,256}+)@(?:tcp|unix)\(""")
 _INSIDE = (
     _URL_LOGIN,
-    re.compile(r"(?:^|[\s:])[\w.-]{1,64}+:([^\s@]++)@(?:tcp|unix)\("),
+    _MYSQL_ADDRESS,
     re.compile(rf"(?<!\S){_OPTION}(?:=| ++){_ARGUMENT}"),
     re.compile(r"""(?:password|passwd|\bpwd)=(?:"([^"\n]++)"|'([^'\n]++)'|([^\s"'`;&,\\]++))""", re.IGNORECASE),
     re.compile(rf"\b(?:mysql|mariadb)[\w-]*+ [^\n;&|]{{0,200}}?(?<!\S)-p{_ARGUMENT}"),
@@ -108,7 +109,7 @@ def _password(template: str, start: int, end: int) -> Password:
 
 def _regions(text: str, start: int) -> Iterator[tuple[int, int]]:
     """The places of passwords inside a longer text. One with `$$` is the container's own variable or command."""
-    matches = (match for pattern in _INSIDE for match in pattern.finditer(text, start))
+    matches = (match for pattern in _INSIDE for match in pattern.finditer(" " * start + text[start:]))
     reached = 0
     for begin, end in sorted(match.span(match.lastindex or 0) for match in matches):
         word = text[begin:end]
@@ -132,6 +133,8 @@ _SETTING = re.compile(
 
 _STATEMENTS = (
     _URL_LOGIN,
+    _MYSQL_ADDRESS,
+    re.compile(r"""\w=[^\s=;&,]++[ ;&](?:password|pwd)=([^\s"';&,()]++)(?![,()])""", re.IGNORECASE),
     re.compile(r"""^[ \t]*+(?:requirepass|masterauth|password)[ \t]++["']?([^\s"'=:]++)["']?;?\s*$""", re.MULTILINE),
     re.compile(r"<[\w.-]{0,40}(?:password|secret)>([^<\s]++)</", re.IGNORECASE),
     re.compile(r"\b(?:PASSWORD|IDENTIFIED(?: WITH \w++)? BY) ++'([^'\n]++)'", re.IGNORECASE),
@@ -147,7 +150,8 @@ def passwords_in_settings(text: str) -> set[str]:
     values = [match[1] for pattern in _STATEMENTS for match in pattern.finditer(active)]
     for match in _SETTING.finditer(active):
         value = match["quoted"] or match["bare"] or ""
-        if is_password_variable(match["name"], value) and not _is_other_key(match["name"]):
+        is_route = match["name"] == "pass" and "/" in value  # as in NGINX Unit
+        if is_password_variable(match["name"], value) and not (is_route or _is_other_key(match["name"])):
             values.append(value)
     return {value for value in values if not _PLACEHOLDER.search(value) and not _NO_PASSWORD.fullmatch(value)}
 

@@ -71,9 +71,11 @@ def _written_warnings(passwords: Mapping[str, Place], project: Section) -> Itera
 def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, str]]:
     """A warning for each encrypted file that still has passwords which the project has published."""
     samples = report.encrypted.samples()
+    used = {entry for entry in report.encrypted.defined if entry[1:] in report.encrypted.used}
     stack = match[1] if (match := _STACK.search(project.place.file)) else "STACK"
     for file in dict.fromkeys(file for file, _, _ in samples):
         names = [name for source, name, _ in samples if source == file]
+        others = sorted(one for one in used - {*samples} if one[0] != file)
         secret = posixpath.basename(file).removesuffix(SUFFIX)
         flag = "" if secret.endswith(ENV_SECRET) else f" --file {secret}"
         command = f"skep env set {stack}{flag} {names[0] if len(names) == 1 else 'NAME'}"
@@ -81,7 +83,7 @@ def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, 
             f"everybody with the project's files knows {', '.join(names)}. "
             f"Before the first deploy, choose your own with `{command}`"
         )
-        yield Place(file), advice + _one_sided_note(names, project) + _equality_note(file, samples)
+        yield Place(file), advice + _one_sided_note(names, project) + _equality_note(file, [*samples, *others])
 
 
 def _one_sided_note(names: Collection[str], project: Section) -> str:
@@ -112,10 +114,10 @@ def _sources(name: str, place: Place) -> list[str]:
     return re.findall(r"\$\{?(\w+)", place.template) or [name]
 
 
-def _equality_note(file: str, samples: Sequence[tuple[str, str, str]]) -> str:
+def _equality_note(file: str, variables: Sequence[tuple[str, str, str]]) -> str:
     """Name the variables that hold both sides of a database's password, of which this file has one."""
     holders: dict[str, list[tuple[str, str]]] = {}
-    for source, name, value in samples:
+    for source, name, value in variables:
         for password in () if is_for_login(name) else sorted(passwords_of(name, value)):
             holders.setdefault(password, []).append((source, name))
     notes = []
