@@ -4,14 +4,16 @@ import os
 import posixpath
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
 from skep.cli.errors import CommandError
-from skep.cli.output import plain, tell
+from skep.cli.output import tell
 from skep.cli.question import can_ask
 from skep.installation.projects.questions import NO_DATA, Answers, MountKind, Question, container_folder
 from skep.model.errors import Fault, InvalidError
+from skep.model.user_text import printable
 from skep.specs.compose.domains import PORT_MAX
 from skep.specs.domains import domain_with_path
 
@@ -83,19 +85,20 @@ def _data_folders(words: Sequence[str]) -> dict[str, tuple[str, ...]]:
     for word in (word for word in words if word != NO_DATA):
         service, _, path = word.partition(":")
         if not service or not path:
-            raise CommandError(f"--data takes SERVICE:PATH, such as web:/data, or {NO_DATA}, not {plain(word)}")
+            raise CommandError(f"--data takes SERVICE:PATH, such as web:/data, or {NO_DATA}, not {printable(word)}")
         try:
             added = () if path == NO_DATA else (container_folder(path),)
         except ValueError as error:
-            raise CommandError(f"--data: {plain(str(error))}") from error
+            raise CommandError(f"--data: {printable(str(error))}") from error
         if service in folders and bool(folders[service]) != bool(added):
-            raise CommandError(f"--data gives {plain(service)} both a folder and {NO_DATA}")
+            raise CommandError(f"--data gives {printable(service)} both a folder and {NO_DATA}")
         folders[service] = (*folders.get(service, ()), *added)
     return folders
 
 
 def interview(plan: Callable[[Answers], Result | list[Question]], answers: Answers) -> Result:
     """Plan the stack, and ask until no question is open."""
+    answers = replace(answers, is_interactive=can_ask("table"))
     while True:
         try:
             result = plan(answers)
@@ -103,30 +106,40 @@ def interview(plan: Callable[[Answers], Result | list[Question]], answers: Answe
             raise _invalid(error.faults) from error
         if not isinstance(result, list):
             return result
-        if not can_ask("table"):
+        if not answers.is_interactive:
             raise _unanswered(result)
-        for question in result:
-            answers = answers.with_reply(question, _ask(question))
+        for question in (question for question in result if not question.condition):
+            if answers.is_interactive:
+                answers = _ask(question, answers)
 
 
 def _invalid(faults: Sequence[Fault]) -> CommandError:
-    lines = [*(plain(str(fault)) for fault in faults), _CORRECT]
+    lines = [*(printable(str(fault)) for fault in faults), _CORRECT]
     if any(".volumes" in fault.path for fault in faults):
         lines.append(_CORRECT_MOUNT)
     return CommandError("\n".join(lines))
 
 
-def _ask(question: Question) -> str:
-    tell(plain(question.text))
+def _ask(question: Question, answers: Answers) -> Answers:
+    """Add the user's reply. At the end of the input, the run goes on as it would without a terminal."""
+    tell(printable(question.text))
     while True:
-        print(f"[{plain(', '.join(question.choices)) or 'number'}] ", end="", file=sys.stderr, flush=True)
-        reply = sys.stdin.buffer.readline().decode(errors="replace").strip()
-        if not reply:
-            raise _unanswered([question])
-        if question.accepts(reply):
-            return reply
+        print(f"[{printable(question.prompt)}] ", end="", file=sys.stderr, flush=True)
+        line = sys.stdin.buffer.readline()
+        if not line:
+            tell("")
+            return replace(answers, is_interactive=False)
+        if reply := line.decode(errors="replace").strip():
+            try:
+                return answers.with_reply(question, reply)
+            except ValueError as error:
+                tell(printable(str(error)))
 
 
 def _unanswered(questions: Sequence[Question]) -> CommandError:
-    lines = (f"{plain(question.text)}\n  {plain(question.usage)}" for question in questions)
-    return CommandError("\n".join(["nothing was written. Answer with these flags:", *lines]))
+    lines = ["nothing was written. Answer with these flags:"]
+    for question in questions:
+        marks = [f"with {question.condition}" if question.condition else "", "optional" if question.is_optional else ""]
+        mark = ", ".join(filter(None, marks))
+        lines += (question.text, f"  {question.usage}    ({mark})" if mark else f"  {question.usage}")
+    return CommandError("\n".join(map(printable, lines)))

@@ -18,8 +18,8 @@ Database = Literal["", "postgres", "mariadb"]
 RECIPES: Mapping[Database, str] = {"postgres": "postgres/1", "mariadb": "mariadb/1"}
 """The recipe of new dumps. Give it a new number if the older `load` could not read them."""
 
-_POSTGRES_HOME = "/var/lib/postgresql"
-_POSTGRES_DATA = f"{_POSTGRES_HOME}/data"
+POSTGRES_HOME = "/var/lib/postgresql"
+_POSTGRES_DATA = f"{POSTGRES_HOME}/data"
 _MARIADB_DATA = "/var/lib/mysql"
 _MOVED_IN = 18
 """From this version on, the image of PostgreSQL keeps its data in a folder for each major version."""
@@ -99,11 +99,11 @@ def _official_folder(database: Database, image: str, targets: Collection[str]) -
         return DataFolder(_MARIADB_DATA, _MARIADB_DATA, is_certain)
     major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
     if not major:  # the mounts must tell the version, and a drill shows whether they are right
-        versioned = (path for path in sorted(targets) if re.fullmatch(rf"{_POSTGRES_HOME}/\d+(/docker)?", path))
+        versioned = (path for path in sorted(targets) if re.fullmatch(rf"{POSTGRES_HOME}/\d+(/docker)?", path))
         return DataFolder(next(versioned, _POSTGRES_DATA), "", is_certain=False)
     if major < _MOVED_IN:
         return DataFolder(_POSTGRES_DATA, _POSTGRES_DATA, is_certain)
-    return DataFolder(f"{_POSTGRES_HOME}/{major}/docker", _POSTGRES_HOME, is_certain)
+    return DataFolder(f"{POSTGRES_HOME}/{major}/docker", POSTGRES_HOME, is_certain)
 
 
 def suitable_database(

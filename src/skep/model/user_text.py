@@ -28,6 +28,11 @@ def plain(text: str) -> str:
     return " ".join("".join(character if character.isprintable() else " " for character in text).split())
 
 
+def printable(text: str) -> str:
+    """Untrusted text as one line without control characters. Unlike `plain`, it keeps each space of a path."""
+    return "".join(character if character.isprintable() else "?" for character in text)
+
+
 def no_break_line(text: str) -> int:
     """The first line with a no-break space outside quotes and comments that touches no word on one side, or 0.
 

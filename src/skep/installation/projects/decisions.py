@@ -1,11 +1,16 @@
 """Finds the open questions about a project, and carries the answers into its draft."""
 
+import posixpath
 import shlex
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.installation.projects.code_mounts import code_warnings
+from skep.installation.projects.data import data_questions, data_warnings, settle_data
 from skep.installation.projects.draft import Draft
-from skep.installation.projects.images import stage_of
-from skep.installation.projects.mounts import mount_questions, settle_mounts, take_mounts
+from skep.installation.projects.images import code_folders, stage_of
+from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
     Project,
@@ -14,10 +19,11 @@ from skep.installation.projects.project import (
     override_files,
     read_project,
 )
-from skep.installation.projects.questions import Answers, Question
-from skep.installation.projects.routing import Route, choose_route, find_listeners
+from skep.installation.projects.questions import Answers, Flag, MountKind, Question, code_fault
+from skep.installation.projects.routing import Route, choose_route, find_listeners, port_questions
+from skep.installation.projects.web_ports import settle_web_ports, take_web_ports
 from skep.model.defaults import Defaults
-from skep.model.errors import RefusedError
+from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import ENV_FILE
 from skep.model.paths import path_key
 from skep.specs.compose.host import absolute
@@ -28,7 +34,7 @@ class Decisions:
     """A project without open questions. `route` is None if the user has asked for no domain.
 
     answers: the user's and the inferred ones. As the `stored` answers of a later run, they give the same stack.
-    warnings: the files and the stored answers that are left out.
+    warnings: what is left out, and what a release would lose.
     """
 
     project: Project
@@ -50,43 +56,89 @@ def decide(
     named = answers.files or (() if gone else earlier.files)
     chosen = named or choose_files(files.names)
     if isinstance(chosen, Question):
-        return [chosen]
+        return [chosen, *_after_choice(chosen, lambda more: decide(files, stack, defaults, more, stored), answers)]
     project = read_project(files, chosen, stack, defaults)
     if not project.services:
         raise RefusedError(f"the project has no active service. For profiles, set COMPOSE_PROFILES in its {ENV_FILE}")
+    given = replace(answers, files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
+    listeners = find_listeners(project)
+    route = choose_route(listeners, given) if given.domain else None
+    questions = _questions(project, given, stored)
+    if isinstance(route, Question):
+        return [*questions, route, *port_questions(listeners, route, given)]
+    if any(given.is_interactive or not question.is_optional for question in questions):
+        return questions
+    settled = settle_data(project, settle_mounts(project, given, earlier), stored)
+    settled = settle_web_ports(project, settled, earlier, route, defaults)
     warnings = [f"the project no longer has {name}" for name in gone]
     if not named:
         warnings += (f"{name} is left out, since no -c names it" for name in override_files(files.names))
-    answers = replace(answers, files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
-    answers = settle_mounts(project, answers, earlier)
-    dropped = sorted(earlier.mounts.keys() - answers.mounts.keys())
-    warnings += (
-        f"the answer {path}={earlier.mounts[path]} no longer suits a mount, and is dropped" for path in dropped
-    )
-    questions = list(mount_questions(project, answers))
-    route = choose_route(find_listeners(project), answers) if answers.domain else None
-    if isinstance(route, Question):
-        return [*questions, route]
-    return questions or Decisions(project, answers, route, tuple(warnings))
+    warnings += _dropped_answers(earlier, settled)
+    warnings += code_warnings(project, settled)
+    warnings += data_warnings(project, stack, settled, stored)
+    return Decisions(project, settled, route, tuple(warnings))
+
+
+def _after_choice(
+    choice: Question, decide_with: Callable[[Answers], Decisions | list[Question]], answers: Answers
+) -> Iterator[Question]:
+    """The questions that each Compose file would raise, so that a run without a terminal lists them too."""
+    files: dict[Question, list[str]] = {}
+    for file in () if answers.is_interactive else choice.choices:
+        with suppress(InvalidError, RefusedError):  # a file may only be meant as an addition to another
+            found = decide_with(answers.with_reply(choice, file))
+            for question in found if isinstance(found, list) else ():
+                files.setdefault(question, []).append(shlex.join([Flag.FILE, file]))
+    for question, flags in files.items():
+        yield replace(question, condition=" and ".join(filter(None, [" or ".join(flags), question.condition])))
+
+
+def _questions(project: Project, given: Answers, stored: Answers | None) -> list[Question]:
+    """The questions about mounts and data. Those about data depend on the mounts, whose likely answers stand in."""
+    answers = settle_mounts(project, given, stored or Answers())
+    about_mounts = list(mount_questions(project, answers))
+    guesses = {question.subject: likely_kind(project, question.subject) for question in about_mounts}
+    guessed = settle_data(project, replace(answers, mounts={**answers.mounts, **guesses}), stored)
+    about_data = data_questions(project, guessed, is_update=stored is not None)
+    if about_mounts and given.is_interactive:
+        return about_mounts
+    uses = mounted_paths(project)
+
+    def condition(service: str) -> str:
+        code = (path for path, kind in guesses.items() if kind is MountKind.CODE and service in dict(uses[path]))
+        return " ".join(shlex.join([Flag.MOUNT, f"{path}={MountKind.CODE}"]) for path in code)
+
+    return [*about_mounts, *(replace(question, condition=condition(question.subject)) for question in about_data)]
+
+
+def _dropped_answers(earlier: Answers, settled: Answers) -> Iterator[str]:
+    for path in sorted(earlier.mounts.keys() - settled.mounts.keys()):
+        yield f"the answer {path}={earlier.mounts[path]} no longer suits a mount, and is dropped"
+    for service in sorted(earlier.volumes.keys() - settled.volumes.keys()):
+        yield f"the project no longer has the service {service}, so the answer about its data is dropped"
 
 
 def take_decisions(draft: Draft, decisions: Decisions) -> None:
-    """Give the draft's services their mounts. Raises RefusedError."""
+    """Give the draft's services their mounts and ports. Raises RefusedError."""
     project = decisions.project
     if not project.included:
-        _add_lone_service(draft)
+        _add_lone_service(draft, decisions.answers)
     draft.warnings += decisions.warnings
     take_mounts(draft, decisions.answers)
+    take_web_ports(draft, decisions.answers)
 
 
-def _add_lone_service(draft: Draft) -> None:
+def _add_lone_service(draft: Draft, answers: Answers) -> None:
     """Give a Dockerfile's service the stack's variables, and a named volume for each `VOLUME`."""
     service = draft.section("services", LONE_SERVICE)
     service["env_file"] = [{"path": ENV_FILE, "required": False}]
-    for target in stage_of(draft.project, LONE_SERVICE).volumes:
-        if "$" in target or not target.startswith("/"):
+    stage = stage_of(draft.project, LONE_SERVICE)
+    added = answers.volumes.get(LONE_SERVICE, {})
+    for target in stage.volumes:
+        if "$" in target or not target.startswith("/") or posixpath.normpath(target) in added:
             continue
-        draft.warnings.append(f"the VOLUME {target} keeps its files in each release: it must hold no code")
+        if code_fault(target, code_folders(stage)):
+            draft.warnings.append(f"the VOLUME {target} holds code, which no later release can replace: remove it")
         key = path_key(target.strip("/"))
         service.setdefault("volumes", []).append(f"{key}:{target}")
         draft.section("volumes", key)

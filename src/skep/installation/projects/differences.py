@@ -1,16 +1,25 @@
 """Warns where the stack of a project will behave otherwise than the project does under Compose."""
 
 import posixpath
+import re
 from collections.abc import Iterator
 
+from skep.installation.projects.containers import find_containers
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import stage_of
-from skep.installation.projects.routing import Route
-from skep.model.domains import LOST_ROUTES
+from skep.installation.projects.project import Project
+from skep.installation.projects.questions import Answers
+from skep.installation.projects.routing import LOOP_RISK, Route, find_listeners
+from skep.model.domains import LOST_ROUTES, split_domain
 from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
 from skep.planner.stacks.domains import gap_note
 from skep.specs.compose.reader import Stack
+
+_DOCKER_HOST = "host.docker.internal"
+_WEB_SERVER = re.compile(r"(?:^|/)(?:nginx|caddy|httpd|haproxy|openresty)[^/]*$")
+_RULE_LABEL = re.compile(r"traefik\.http\.routers\..+\.rule", re.IGNORECASE)
+_RULE_PATH = re.compile(r"Path(?:Prefix)?\(`(/[\w./-]+)`")
 
 
 def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator[str]:
@@ -18,7 +27,9 @@ def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator
     yield from _volume_warnings(draft, stack)
     yield from _port_warnings(stack)
     if decisions.route:
-        yield from _proxy_warnings(stack, decisions.route)
+        yield from _proxy_warnings(draft.project, decisions.route, decisions.answers)
+        yield from _listener_warnings(draft.project, decisions.route, decisions.answers.domain)
+    yield from _host_warnings(draft)
     yield from _gap_warnings(stack)
 
 
@@ -36,6 +47,9 @@ def _port_warnings(stack: Stack) -> Iterator[str]:
     if ports := [port for service in stack.contents.services for port in open_ports(service.body)]:
         advice = "To close a service's ports, give it `ports: !override []`"
         yield f"a deploy opens these ports to everybody: {ports_text(ports)}. {advice}"
+    if taken := [port for port in ports if port.protocol == "tcp" and port.number in PROXY_PORTS]:
+        advice = "Give the application `x-skep: {domain: NAME, port: PORT}`, and close these ports"
+        yield f"if the installation has a proxy, a plan refuses these ports: {ports_text(taken)}. {advice}"
 
 
 def _gap_warnings(stack: Stack) -> Iterator[str]:
@@ -48,12 +62,46 @@ def _gap_warnings(stack: Stack) -> Iterator[str]:
             yield note
 
 
-def _proxy_warnings(stack: Stack, route: Route) -> Iterator[str]:
-    """The parts of the project's own proxy that the installation's proxy collides with, or bypasses."""
-    services = stack.project.section("services")
-    for name, service in services.items():
-        if any(port["published"] in PROXY_PORTS for port in service.get("ports", ())):
-            advice = "Give it `ports: !override []`, or leave it out with `profiles: [off]`"
-            yield f"{name} publishes a port that the installation's proxy needs. {advice}. {LOST_ROUTES}"
-    if any(label.lower().endswith(".middlewares") for label in services.section(route.service, "labels")):
+def _proxy_warnings(project: Project, route: Route, answers: Answers) -> Iterator[str]:
+    """The parts of the project's own proxy that the installation's proxy replaces, or bypasses."""
+    for name in answers.behind_proxy:
+        if name != route.service:
+            advice = "If it is the project's own proxy, leave it out with `profiles: [off]`"
+            yield f"{name} publishes a port of the installation's proxy, which stays closed. {advice}. {LOST_ROUTES}"
+    if any(listener.ends_https and listener.service == route.service for listener in find_listeners(project)):
+        yield f"{route.service} {LOOP_RISK}. Let it serve plain HTTP on port {route.port}"
+    if any(label.lower().endswith(".middlewares") for label in project.services.section(route.service, "labels")):
         yield f"the domain skips the middlewares of {route.service}, such as a login: set x-skep.middlewares"
+
+
+def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[str]:
+    """The further services that visitors have reached, such as one for WebSockets beside the application."""
+    if _WEB_SERVER.search(find_containers(project, Answers())[route.service].image):
+        return  # it passes their requests on
+    for listener in find_listeners(project):
+        service = project.services[listener.service]
+        labels = service.section("labels") | service.section("deploy", "labels")
+        rules = " ".join(value for label, value in labels.items() if _RULE_LABEL.fullmatch(label))
+        ports = listener.ports or listener.image_ports
+        is_proxy = listener.is_auxiliary or listener.ends_https
+        if listener.service == route.service or is_proxy or not ports or not (rules or service.get("ports")):
+            continue
+        path = next(iter(_RULE_PATH.findall(rules)), "/PATH").rstrip("/")
+        keys = f"`x-skep: {{domain: {split_domain(domain)[0]}{path}, port: {ports[0]}}}`"
+        yield f"{listener.service} listens too, but no domain leads there. To give it a path, add {keys} to it"
+
+
+def _host_warnings(draft: Draft) -> Iterator[str]:
+    """The uses of the name under which a container reaches the developer's computer."""
+    read = {posixpath.normpath(draft.place(path)) for path in draft.project.texts}
+    places = [name for name, content in draft.copies.items() if name not in read and _DOCKER_HOST.encode() in content]
+    for name, container in find_containers(draft.project, Answers()).items():
+        places += (f"{variable} of {name}" for variable, value in container.variables.items() if _DOCKER_HOST in value)
+        for key in ("command", "entrypoint", "extra_hosts"):
+            if any(_DOCKER_HOST in word for word in container.service.get(key, ())):
+                places.append(f"`{key}` of {name}")
+    if places:
+        yield (
+            f"{_DOCKER_HOST} no longer leads to your computer: it is unknown on a server, or is the host that happens "
+            f"to run the container. Name a service or a real address instead, in {', '.join(places)}"
+        )

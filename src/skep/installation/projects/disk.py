@@ -12,8 +12,12 @@ from skep.installation.checkout import git_output
 from skep.installation.projects.project import ProjectFiles
 from skep.model.errors import RefusedError
 from skep.specs.compose.host import FILE_BYTES_MAX, TOO_LARGE
-from skep.specs.compose.paths import PLACEHOLDERS, SETTINGS_MAX
-from skep.system.files import unreadable
+from skep.specs.compose.paths import PLACEHOLDERS, SETTINGS_MAX, SQLITE
+from skep.system.files import open_input, unreadable
+
+_FOREIGN_FOLDERS = {"node_modules", "vendor", "site-packages", "__pycache__"}
+_HIDDEN_WITH_DATA = {".data", ".db", ".docker", ".devcontainer"}
+"""Other hidden folders belong to tools, such as git and editors, which keep databases of their own."""
 
 
 def open_project(directory: str, named: Sequence[str]) -> ProjectFiles:
@@ -24,7 +28,9 @@ def open_project(directory: str, named: Sequence[str]) -> ProjectFiles:
     except OSError as error:
         raise RefusedError(unreadable("folder", directory, error)) from error
     allowed = [root, *(Path(os.path.realpath(root / name)) for name in named)]
-    return ProjectFiles(str(root), names, partial(_read, allowed), _below, _is_ignored)
+    return ProjectFiles(
+        str(root), names, partial(_read, allowed), _below, _is_ignored, partial(_search, root), _is_sqlite
+    )
 
 
 def _is_ignored(name: str) -> bool:
@@ -63,3 +69,27 @@ def _walk(path: Path) -> Iterator[str]:
         return
     for entry in entries:
         yield from _walk(entry)
+
+
+def _search(root: Path, name: str) -> Iterator[str]:
+    if not Path(os.path.realpath(name)).is_relative_to(root):
+        return
+    if os.path.isfile(name):  # noqa: PTH113 - as above
+        yield name
+    for parent, folders, files in os.walk(name):
+        folders[:] = sorted(filter(_is_own_folder, folders))
+        yield from (f"{parent}/{file}" for file in sorted(files))
+
+
+def _is_own_folder(name: str) -> bool:
+    return name in _HIDDEN_WITH_DATA if name.startswith(".") else name not in _FOREIGN_FOLDERS
+
+
+def _is_sqlite(name: str) -> bool:
+    """Whether a file has SQLite's header. Frameworks create an empty file first, which only its name gives away."""
+    try:
+        with open_input(Path(name)) as file:
+            start = file.read(len(SQLITE))
+    except OSError:
+        return False
+    return start == SQLITE or (not start and name.endswith((".sqlite", ".sqlite3")))

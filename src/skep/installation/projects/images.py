@@ -1,7 +1,8 @@
 """Tells from a service's Dockerfile where its image has the project's files, and which folders hold code."""
 
 import posixpath
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
 from skep.installation.projects.dockerfile import DOCKERFILE, Stage, read_stage
@@ -9,6 +10,9 @@ from skep.installation.projects.project import Project
 from skep.model.databases import is_within
 from skep.model.user_text import decode
 from skep.specs.compose.host import absolute
+
+CODE_FILE = re.compile(r".*\.(?:py|[cm]?[jt]sx?|rb|ru|php|go|rs|java|jar|cs|exs?|html|css|vue|\*)")
+"""The name or the pattern of a file that is likely to be part of a program."""
 
 
 def context_of(project: Project, service: str) -> str:
@@ -35,13 +39,6 @@ def stage_of(project: Project, service: str) -> Stage:
         return Stage()
     text = build.get("dockerfile_inline") or text_of(project, dockerfile_of(project, service))
     return read_stage(text, build.get("target", ""), build.get("args"))
-
-
-def variables_of(project: Project, service: str) -> Mapping[str, str]:
-    """The variables of a service's container, as far as the project shows them."""
-    written = project.services.section(service, "environment")
-    own = {name: value for name, value in written.items() if value is not None}
-    return {**stage_of(project, service).environment, **own}
 
 
 def copied_to(stage: Stage, file: str) -> Iterator[str]:

@@ -1,17 +1,23 @@
 """Decides what becomes of the paths that a project's services mount."""
 
 import posixpath
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.installation.projects.containers import target_of
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
+from skep.installation.projects.images import CODE_FILE, context_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers, Flag, MountKind, Question
-from skep.model.databases import is_within
+from skep.installation.projects.settings_secrets import needs_secret, secret_mounts
+from skep.model.databases import POSTGRES_HOME, is_within
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.folder import ENV_FILE
 from skep.model.paths import path_key
+from skep.model.user_text import printable
+from skep.specs.compose.host import absolute
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.paths import SETTINGS_MAX, SQLITE
 from skep.specs.compose.shapes import Section
@@ -20,6 +26,7 @@ Kinds = Mapping[str, MountKind]
 """The user's answers, by paths from the project's folder."""
 
 _MEANINGS = "Is it code (the mount is dropped), settings (copied, read-only) or data (an empty volume)?"
+_VARIABLE = re.compile(r"\$\{[^}]*\}")
 _SHORT_KEYS = {"type", "source", "target", "read_only"}
 
 
@@ -68,6 +75,14 @@ def settle_mounts(project: Project, answers: Answers, stored: Answers) -> Answer
     )
 
 
+def likely_kind(project: Project, path: str) -> MountKind:
+    """A guess for a mounted folder. It only serves to list the questions that may follow."""
+    source = absolute(project.files.root, path)
+    holds_context = any(is_within(context_of(project, service), source) for service in project.builds)
+    has_code = any(map(CODE_FILE.fullmatch, project.files.below(source) or ()))
+    return MountKind.CODE if holds_context or has_code or path == "." else MountKind.DATA
+
+
 def _kind_fault(kind: MountKind, found: Sequence[str] | None) -> str:
     """Why a path with these files cannot be of a kind, or ""."""
     if kind is MountKind.DATA and found is None:
@@ -90,12 +105,44 @@ def take_mounts(draft: Draft, answers: Answers) -> None:
     """Copy the mounted settings, and correct the `volumes` of the services. Raises RefusedError."""
     for name, service in draft.project.services.items():
         mounts = service.get("volumes", ())
-        corrected = [entry for mount in mounts for entry in _corrected(draft, name, mount, answers)]
+        added = answers.volumes.get(name, {})
+        kept = [mount for mount in mounts if not _is_replaced(draft, name, mount, added)]
+        corrected = [entry for mount in kept for entry in _corrected(draft, name, mount, answers)]
+        new = [_added_entry(draft, source, target) for target, source in sorted(added.items())]
         if corrected != [_entry(draft, mount) for mount in mounts]:
-            draft.section("services", name)["volumes"] = Override(corrected)
+            draft.section("services", name)["volumes"] = Override([*corrected, *new])
+        elif new:
+            draft.section("services", name).setdefault("volumes", []).extend(new)
     for name, service in draft.project.document.section("disabled").items():
         if any(RELATIVE in mount for mount in service.get("volumes", ())):
             draft.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
+
+
+def _is_replaced(draft: Draft, service: str, mount: Section, added: Mapping[str, str]) -> bool:
+    """Whether an added volume takes the place of a project's mount, and warn if that is unexpected."""
+    target = target_of(mount)
+    source = f"./{draft.project.files.relative(mount['source'])}" if RELATIVE in mount else mount.get("source", "")
+    if target in added:
+        if source not in ("", added[target]):
+            cause = "a new volume would hide its data"
+            draft.warnings.append(f"{service} keeps {added[target]} at {target}, in place of {source}: {cause}")
+        return True
+    moved = [place for place in added if added[place] == source and is_within(place, POSTGRES_HOME)]
+    if moved and is_within(target, POSTGRES_HOME):
+        cause = "this version of PostgreSQL needs it there"
+        draft.warnings.append(f"{service} mounts {source} at {moved[0]}, in place of {target}: {cause}")
+        return True
+    return False
+
+
+def _added_entry(draft: Draft, source: str, target: str) -> str:
+    """Declare an added volume, and return its mount."""
+    if source.startswith("./"):
+        source = draft.place(absolute(draft.project.files.root, source))
+        draft.section("volumes", path_key(source))
+    elif source not in draft.project.document.section("volumes"):
+        draft.section("volumes", source)
+    return escaped(f"{source}:{target}")
 
 
 def _corrected(draft: Draft, service: str, mount: Section, answers: Answers) -> list[object]:
@@ -108,28 +155,20 @@ def _corrected(draft: Draft, service: str, mount: Section, answers: Answers) -> 
     if path in answers.empty_folders:
         return [_entry(draft, mount)]
     if kinds.get(path) is MountKind.CODE:
-        return _drop_code(draft, service, mount, keeps_dotenv=path in answers.dotenv_mounts)
+        return _dotenv_entries(draft, service, mount) if path in answers.dotenv_mounts else []
     if kinds.get(path) is MountKind.DATA:
         draft.section("volumes", path_key(draft.place(mount["source"])))
         return [_entry(draft, mount)]
     return _take_settings(draft, service, mount, kinds)
 
 
-def _drop_code(draft: Draft, service: str, mount: Section, *, keeps_dotenv: bool) -> list[object]:
-    """Warn of the losses, and return a mount of the folder's `.env`, which many programs read themselves."""
-    project = draft.project
-    target = mount.get("target", "")
-    if service not in project.builds:
-        path = project.files.relative(mount["source"])
-        draft.warnings.append(f"{service} no longer mounts {path}, and has no `build` that could supply its files")
-    if not mount.get("read_only"):
-        loss = f"each release deletes the files that a service writes in {target} outside a volume"
-        draft.warnings.append(f"{loss}, such as uploads or an SQLite database. If there are any, mount a volume")
+def _dotenv_entries(draft: Draft, service: str, mount: Section) -> list[object]:
+    """A mount of the `.env` in a dropped folder, which many programs read themselves."""
     dotenv = posixpath.join(mount["source"], ENV_FILE)
-    is_env_file = any(source["path"] == dotenv for source in project.env_files[service])
-    if is_env_file or not keeps_dotenv:
+    if any(source["path"] == dotenv for source in draft.project.env_files[service]):
         return []
-    return _take_settings(draft, service, Section(mount.place, source=dotenv, target=f"{target}/{ENV_FILE}"), {})
+    target = posixpath.join(mount.get("target", ""), ENV_FILE)
+    return _take_settings(draft, service, Section(mount.place, source=dotenv, target=target), {})
 
 
 def _is_kept_from_git(project: Project, path: str, content: bytes) -> bool:
@@ -145,15 +184,39 @@ def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> 
     entries: list[object] = []
     has_copies = False
     for path in paths:
-        content = project.files.content(path)
+        content = _settings_content(project, path)
         target = posixpath.normpath(posixpath.join(mount.get("target", ""), posixpath.relpath(path, mount["source"])))
-        if not (is_confidential(project, path, content, target) or _is_kept_from_git(project, path, content)):
+        is_secret = is_confidential(project, path, content, target) or _is_kept_from_git(project, path, content)
+        if not (is_secret or needs_secret(draft, path, content)):
             draft.copy(path, content)
             has_copies = True
         elif target not in others:
-            secret = f"./{ENV_FILE}" if path == project.dotenv else draft.encrypt(path, content)
-            entries.append(f"{secret}:{escaped(target)}:ro")
-    return [_entry(draft, mount), *entries] if has_copies or not paths else entries
+            entries += secret_mounts(draft, service, path, content, target)
+    if paths and not has_copies:
+        return entries
+    is_folder = paths != [mount["source"]]
+    return [_read_only_entry(draft, mount) if is_folder else _entry(draft, mount), *entries]
+
+
+def _settings_content(project: Project, path: str) -> bytes:
+    """The bytes of a mounted file. Raises RefusedError."""
+    name = project.files.relative(path)
+    if not name.isprintable():
+        raise RefusedError(f"the name of {printable(name)} is not UTF-8, or has a control character: rename that file")
+    return project.files.content(path)
+
+
+def _read_only_entry(draft: Draft, mount: Section) -> object:
+    """The mount of a folder of settings, which the answer has made read-only."""
+    entry = _entry(draft, mount)
+    if mount.get("read_only"):
+        return entry
+    if isinstance(entry, dict):
+        return {**entry, "read_only": True}
+    colons = _VARIABLE.sub("", str(entry)).count(":")
+    if not colons:  # one variable has the whole mount
+        return entry
+    return f"{entry}:ro" if colons == 1 else f"{entry},ro"
 
 
 def _settings_files(project: Project, source: str, kinds: Kinds) -> list[str]:

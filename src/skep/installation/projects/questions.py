@@ -1,11 +1,14 @@
 """The questions of `skep add`, and the flags that answer them."""
 
 import posixpath
-from collections.abc import Callable, Mapping
+import shlex
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
+from skep.model.databases import is_within
+from skep.model.errors import did_you_mean
 from skep.specs.compose.domains import PORT_MAX
 
 Value = TypeVar("Value")
@@ -29,27 +32,57 @@ class Flag(StrEnum):
     MOUNT = "--mount"
     SERVICE = "--service"
     PORT = "--port"
+    DATA = "--data"
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """A decision that is the user's. A question for a port has no `choices`, and only one for a mount has a `path`."""
+    """A decision that is the user's.
+
+    choices: the possible replies. A question for a port has none, and one for data at most a suggested folder.
+    subject: the path of a mount, or the service whose data is meant.
+    is_optional: without a terminal, a warning takes its place.
+    condition: the other answers under which it arises. Empty if it is open in any case.
+    code_folders: those of the service whose data is meant.
+    """
 
     flag: Flag
     text: str
     choices: tuple[str, ...] = ()
-    path: str = ""
+    subject: str = ""
+    is_optional: bool = False
+    condition: str = ""
+    code_folders: tuple[str, ...] = ()
 
     @property
     def usage(self) -> str:
-        """The flag with its possible values."""
-        values = "|".join(self.choices) or "NUMBER"
-        return f"{self.flag} {self.path}={values}" if self.path else f"{self.flag} {values}"
+        """The flag with its possible values, each as a shell needs it."""
+        match self.flag:
+            case Flag.MOUNT:
+                path = f"./{self.subject}" if self.subject.startswith("-") else self.subject
+                return f"{self.flag} {shlex.quote(path)}={'|'.join(self.choices)}"
+            case Flag.DATA:
+                folder = shlex.quote(f"{self.subject}:{self.choices[0] if self.choices else 'PATH'}")
+                return f"{self.flag} {folder}, or {self.flag} {self.subject}:{NO_DATA}"
+            case _:
+                return f"{self.flag} {'|'.join(map(shlex.quote, self.choices)) or 'NUMBER'}"
 
-    def accepts(self, reply: str) -> bool:
-        if self.flag is Flag.PORT:
-            return reply.isdecimal() and 1 <= int(reply) <= PORT_MAX
-        return reply in self.choices
+    @property
+    def prompt(self) -> str:
+        """The possible replies, for a terminal."""
+        if self.flag is Flag.DATA:
+            example = shlex.quote(self.choices[0]) if self.choices else "/data"
+            return f"folders such as {example}, or {NO_DATA}"
+        return ", ".join(self.choices) or "number"
+
+    def folders_in(self, reply: str) -> tuple[str, ...]:
+        """The folders of a reply about data. Raises ValueError."""
+        if reply == NO_DATA:
+            return ()
+        folders = tuple(container_folder(word.rstrip(",")) for word in shlex.split(reply))
+        if fault := next(filter(None, (code_fault(folder, self.code_folders) for folder in folders)), ""):
+            raise ValueError(fault)
+        return folders
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +92,14 @@ class Answers:
     data: by service, the folders of its container that get a volume. An empty tuple is the answer `none`.
     has_no_data: `none` is the answer for each service that is not in `data`.
     is_interactive: a user is there to answer the optional questions too.
+    own_mounts: by service, the targets of the mounts that the user has written into an existing stack.
 
     No flag sets the following. They are inferred once, and then stored, because each clone has other untracked files.
 
     empty_folders: the mounted folders that became volumes because they had no files.
     dotenv_mounts: the dropped mounts of code whose `.env` stays mounted.
     volumes: by service and folder of its container, the `./path` or named volume that the stack adds.
-    is_behind_proxy: the stack got a domain, so the ports of the installation's proxy are not published.
+    behind_proxy: the services that no longer publish the ports of the installation's proxy.
     """
 
     files: tuple[str, ...] = ()
@@ -76,10 +110,11 @@ class Answers:
     data: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     has_no_data: bool = False
     is_interactive: bool = False
+    own_mounts: Mapping[str, Collection[str]] = field(default_factory=dict)
     empty_folders: tuple[str, ...] = ()
     dotenv_mounts: tuple[str, ...] = ()
     volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    is_behind_proxy: bool = False
+    behind_proxy: tuple[str, ...] = ()
 
     def encode(self) -> dict[str, object]:
         """The decisions that an update needs, as JSON values. The route is in the user's own file."""
@@ -90,7 +125,7 @@ class Answers:
             "empty_folders": sorted(self.empty_folders),
             "dotenv_mounts": sorted(self.dotenv_mounts),
             "volumes": {service: dict(sorted(added.items())) for service, added in sorted(self.volumes.items())},
-            "behind_proxy": self.is_behind_proxy,
+            "behind_proxy": sorted(self.behind_proxy),
         }
         return {key: value for key, value in values.items() if value}
 
@@ -105,20 +140,33 @@ class Answers:
             empty_folders=_texts(stored.get("empty_folders", [])),
             dotenv_mounts=_texts(stored.get("dotenv_mounts", [])),
             volumes=_mapping(stored.get("volumes", {}), lambda added: _mapping(added, _text)),
-            is_behind_proxy=bool(stored.get("behind_proxy")),
+            behind_proxy=_texts(stored.get("behind_proxy", [])),
         )
 
     def with_reply(self, question: Question, reply: str) -> "Answers":
-        """Add a reply that the question accepts."""
-        match question.flag:
-            case Flag.FILE:
-                return replace(self, files=(reply,))
-            case Flag.MOUNT:
-                return replace(self, mounts={**self.mounts, question.path: MountKind(reply)})
-            case Flag.SERVICE:
-                return replace(self, service=reply)
-            case Flag.PORT:
-                return replace(self, port=int(reply))
+        """Add a reply that is not empty. Raises ValueError if it does not answer the question."""
+        if question.flag is Flag.DATA:
+            return replace(self, data={**self.data, question.subject: question.folders_in(reply)})
+        if question.flag is Flag.PORT:
+            if not (reply.isascii() and reply.isdecimal() and 1 <= int(reply) <= PORT_MAX):
+                raise ValueError(f"a port is a number between 1 and {PORT_MAX}")
+            return replace(self, port=int(reply))
+        if reply not in question.choices:
+            raise ValueError(f"{reply} is none of the choices{did_you_mean(reply, question.choices)}")
+        if question.flag is Flag.MOUNT:
+            return replace(self, mounts={**self.mounts, question.subject: MountKind(reply)})
+        return replace(self, files=(reply,)) if question.flag is Flag.FILE else replace(self, service=reply)
+
+
+def code_fault(folder: str, code_folders: Iterable[str]) -> str:
+    """Why a volume at this folder would hide code, or ""."""
+    hidden = next((code for code in code_folders if is_within(code, folder)), "")
+    if not hidden:
+        return ""
+    return (
+        f"a volume there would hide the code in {hidden} from each later release. Name a folder that has only data, "
+        "such as /data. For a database beside the code, change the application's setting first"
+    )
 
 
 def container_folder(written: str) -> str:

@@ -3,7 +3,7 @@
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.installation.projects.images import stage_of
 from skep.installation.projects.project import Project
@@ -11,9 +11,15 @@ from skep.installation.projects.questions import Answers, Flag, Question
 from skep.model.database_images import is_data_store
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.images import repository
+from skep.model.open_ports import PROXY_PORTS
 from skep.model.user_text import decode
 from skep.specs.compose.report import Report
 from skep.specs.compose.yaml_tree import Node, parse, scalars_in
+
+LOOP_RISK = (
+    "publishes ports 80 and 443. If it redirects to HTTPS, visitors get an endless loop, "
+    "because the installation's proxy reaches it over HTTP"
+)
 
 _TOOLS_AND_PROXIES = re.compile(
     r"adminer|phpmyadmin|pgadmin4?|mongo-express|redis-commander|redisinsight|flower|mail(?:hog|pit|dev|catcher)"
@@ -30,8 +36,9 @@ _NOT_HTTP = {22, 25, 53, 443, 465, 587, 3306, 5432, 6379, 8443, 9443}
 class Listener:
     """The signs that a service answers HTTP.
 
-    ports: those that the Compose files name. image_ports: those of its Dockerfile, which a worker shares.
+    ports: those that the Compose files name. image_ports: those of its Dockerfile or its `PORT`, which a worker shares.
     is_auxiliary: it is a database, a tool or a proxy.
+    ends_https: it publishes both 80 and 443, like a project's own Caddy. It is likely to redirect HTTP to HTTPS.
     """
 
     service: str
@@ -39,6 +46,7 @@ class Listener:
     image_ports: tuple[int, ...] = ()
     is_built: bool = False
     is_auxiliary: bool = False
+    ends_https: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +62,8 @@ def choose_route(listeners: Sequence[Listener], answers: Answers) -> Route | Que
     by_name = {listener.service: listener for listener in listeners}
     name = answers.service or _only_service(listeners)
     if not name:
-        return Question(Flag.SERVICE, f"Which service answers at {answers.domain}?", tuple(by_name))
+        hints = (f" {one.service} {LOOP_RISK}." for one in listeners if one.ends_https)
+        return Question(Flag.SERVICE, f"Which service answers at {answers.domain}?{''.join(hints)}", tuple(by_name))
     if name not in by_name:
         raise RefusedError(f"{Flag.SERVICE}: the project has no service {name}{did_you_mean(name, by_name)}")
     if answers.port:
@@ -66,11 +75,19 @@ def choose_route(listeners: Sequence[Listener], answers: Answers) -> Route | Que
     return Question(Flag.PORT, f"On which port does the container of {name} listen for HTTP?{hint}")
 
 
+def port_questions(listeners: Sequence[Listener], question: Question, answers: Answers) -> Iterator[Question]:
+    """The questions that would follow one about the service, for each likely reply."""
+    for listener in listeners if question.flag is Flag.SERVICE else ():
+        following = choose_route(listeners, replace(answers, service=listener.service))
+        if isinstance(following, Question) and not listener.is_auxiliary:
+            yield replace(following, condition=f"{Flag.SERVICE} {listener.service}")
+
+
 def _only_service(listeners: Sequence[Listener]) -> str:
     """The only candidate, or "". A published image never wins over the project's own code."""
     candidates = [one for one in listeners if not one.is_auxiliary]
     listening = [one for one in candidates if one.ports] or candidates
-    if len(listening) != 1:
+    if len(listening) != 1 or listening[0].ends_https:
         return ""
     has_own_code = any(one.is_built for one in candidates)
     return listening[0].service if listening[0].is_built or not has_own_code else ""
@@ -86,13 +103,16 @@ def find_listeners(project: Project) -> list[Listener]:
         named = [f"{port.get('target')}/{port.get('protocol') or 'tcp'}" for port in service.get("ports", ())]
         named += (port for owner, port in exposed if owner == name)
         named += _LOCAL_URL.findall(" ".join(service.section("healthcheck").get("test", ())))
+        stage = stage_of(project, name)
+        variables = {**stage.environment, **service.section("environment")}
         listeners.append(
             Listener(
                 name,
                 _http_ports(labelled or named),
-                _http_ports(stage_of(project, name).ports),
+                _http_ports(stage.ports or [variables.get("PORT") or ""]),
                 is_built=name in project.builds,
                 is_auxiliary=_is_auxiliary(service.get("image", "")),
+                ends_https={*PROXY_PORTS} <= {port["published"] for port in service.get("ports", ())},
             )
         )
     return listeners

@@ -1,0 +1,109 @@
+"""The container that a project's service will have in its stack: which folders are kept, and which hold code."""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from skep.installation.projects.dockerfile import Stage
+from skep.installation.projects.images import code_folders, dockerfile_of, stage_of
+from skep.installation.projects.project import Project
+from skep.installation.projects.questions import Answers, MountKind
+from skep.model.databases import is_within
+from skep.specs.compose.mounts import RELATIVE
+from skep.specs.compose.shapes import Section
+
+_SYSTEM_FOLDERS = ("/etc", "/run", "/var/run", "/dev", "/sys", "/proc", "/tmp")
+"""A mount there, such as that of Docker's socket, is no sign that the service has a place for its data."""
+
+
+@dataclass(frozen=True, slots=True)
+class Container:
+    """A service under the answers so far.
+
+    builder: the service that builds its image, which is usually itself. Empty for a published image.
+    image: the published one, or the base of its build.
+    program: equal for services that run the same image or Dockerfile, such as a server and its worker.
+    mounts: by target, whether the user has settled the fate of its files, as with a volume or a tmpfs. An anonymous
+        volume and a folder of settings have False.
+    dropped: the mounts of code.
+    """
+
+    name: str
+    service: Section = field(repr=False)
+    builder: str
+    stage: Stage = field(repr=False)
+    image: str
+    program: str
+    mounts: Mapping[str, bool]
+    dropped: Sequence[Section]
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """Its variables, as far as the project shows them."""
+        written = {name: value for name, value in self.service.section("environment").items() if value is not None}
+        return {**self.stage.environment, **written}
+
+    @property
+    def workdir(self) -> str:
+        """Its working folder, or "" if that is unknown."""
+        return str(self.service.get("working_dir") or self.stage.workdir)
+
+    @property
+    def code_folders(self) -> list[str]:
+        return [*map(target_of, self.dropped), *code_folders(self.stage)]
+
+    @property
+    def has_volume(self) -> bool:
+        """Whether it has any place for data."""
+        kept = (target for target, is_kept in self.mounts.items() if is_kept)
+        return any(not any(is_within(target, folder) for folder in _SYSTEM_FOLDERS) for target in kept)
+
+    def keeps(self, path: str, anonymous: str = "") -> bool:
+        """Whether the innermost mount around an absolute path keeps it. `anonymous` is a `VOLUME` of its image."""
+        mounts = {anonymous: False, **self.mounts}
+        around = [target for target in mounts if target and is_within(path, target)]
+        return bool(around) and mounts[max(around, key=len)]
+
+    def is_twin_of(self, other: "Container") -> bool:
+        """Whether both run one program on one mounted folder, and so have seen the same files under Compose."""
+        shared = {mount["source"] for mount in self.dropped} & {mount["source"] for mount in other.dropped}
+        return bool(shared) and self.program == other.program
+
+
+def target_of(mount: Section) -> str:
+    return posixpath.normpath(str(mount.get("target", "")))
+
+
+def find_containers(project: Project, answers: Answers) -> dict[str, Container]:
+    """The container of each active service."""
+    return {name: _container(project, name, answers) for name in project.services}
+
+
+def _container(project: Project, name: str, answers: Answers) -> Container:
+    service = project.services[name]
+    builder = _builder_of(project, name)
+    stage = stage_of(project, builder)
+    mounts = dict.fromkeys(map(posixpath.normpath, stage.volumes), not project.included)
+    dropped = []
+    for mount in service.get("volumes", ()):
+        path = project.files.relative(mount["source"]) if RELATIVE in mount else ""
+        kind = answers.mounts.get(path)
+        if kind is MountKind.CODE:
+            dropped.append(mount)
+        elif path:
+            mounts[target_of(mount)] = kind is MountKind.DATA or path in answers.empty_folders
+        else:
+            mounts[target_of(mount)] = bool(mount.get("source")) or mount["type"] == "tmpfs"
+    in_memory = (posixpath.normpath(entry.partition(":")[0]) for entry in service.get("tmpfs", ()))
+    mounts |= dict.fromkeys((*in_memory, *answers.volumes.get(name, ()), *answers.own_mounts.get(name, ())), True)
+    image = stage.base if builder else service.get("image", "")
+    program = dockerfile_of(project, builder) if builder else image
+    return Container(name, service, builder, stage, image, program, mounts, dropped)
+
+
+def _builder_of(project: Project, name: str) -> str:
+    if name in project.builds:
+        return name
+    image = project.services[name].get("image")
+    namesakes = (other for other, service in project.services.items() if image and service.get("image") == image)
+    return next((other for other in namesakes if other in project.builds), "")

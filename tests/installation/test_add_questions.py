@@ -1,0 +1,160 @@
+"""The questions and warnings of `skep add` about code, routes and mounted settings."""
+
+import os
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from tests.installation.projects import DOCKERFILE, DOMAIN, SQLITE, Site, compose
+
+CODE = ("--mount", ".=code")
+CADDY = "caddy: {image: caddy, ports: ['80:80', '443:443', '443:443/udp', '2019:2019']}"
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    return Site(tmp_path, monkeypatch)
+
+
+def follow(advice, service="web"):
+    """Add the keys of a piece of advice to a service in the user's file."""
+    with Path("stacks/shop/compose.yaml").open("a") as file:
+        file.write(f"\nservices: {{{service}: {{{advice}}}}}\n")
+
+
+def test_one_run_lists_all_questions(site):
+    files = compose("web: {build: ., volumes: ['.:/app']}, api: {build: .}") | {"a.db": SQLITE}
+    error = site.refused(files | {"compose.debug.yaml": "services: {}"}, *DOMAIN)
+    for usage in ("-c compose.debug", "--mount .=", "--data web:", "--data api:", "--service web|api", "--port NUMBER"):
+        assert f"\n  {usage}" in error
+    assert "(with -c compose.yaml and --service web)" in error
+    site.added({}, *DOMAIN, "-c", "compose.yaml", *CODE, "--data", "none", "--service", "web", "--port", "80")
+
+
+def test_a_terminal_asks_only_the_questions_that_arise(site):
+    site.type("api", "8000")
+    told = site.added(compose("web: {build: .}, api: {build: .}"), *DOMAIN)
+    assert "container of web" not in told
+    assert site.service("api")["x-skep"]["port"] == 8000
+
+
+@pytest.mark.parametrize("folder", ["my  files", "it's", "-a", "$a"])
+def test_a_printed_flag_can_be_pasted(site, folder):
+    source = folder.replace("$", "$$")
+    files = compose(f'web: {{image: app, volumes: ["./{source}:/files"]}}') | {f"{folder}/a": "a"}
+    [usage] = re.findall(r"(?m)^  (--mount .*)=code\|settings\|data$", site.refused(files))
+    site.added({}, *shlex.split(f"{usage}=data"))
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "lacks_code"),
+    [
+        ("FROM python", True),
+        ("FROM node\nCOPY package*.json requirements.txt ./\nCOPY docker /docker", True),
+        ("FROM a AS unused\nCOPY . .\nFROM b", True),
+        ("FROM a\nCOPY src /app", False),
+        ("FROM a\nCOPY *.py /app/", False),
+        ("FROM a\nADD * /app/", False),
+        ("FROM a AS build\nCOPY . .\nFROM b\nCOPY --from=build /bin/a /bin/a", False),
+    ],
+)
+def test_an_image_without_the_dropped_code_is_named(site, dockerfile, lacks_code):
+    files = compose("web: {build: ., volumes: ['.:/app']}") | {"src/a.py": "", "docker/start": ""}
+    assert ("web will lack its code" in site.added(files | {"Dockerfile": dockerfile}, *CODE)) is lacks_code
+
+
+@pytest.mark.parametrize(
+    ("build", "files", "keys"),
+    [
+        ("{dockerfile: Dockerfile.dev}", {"Dockerfile.dev": "FROM a"}, {"dockerfile": "Dockerfile"}),
+        (".", {"Dockerfile": "FROM a", "ops/prod.Dockerfile": DOCKERFILE}, {"dockerfile": "ops/prod.Dockerfile"}),
+        ("{target: dev}", {"Dockerfile": "FROM a AS dev\nFROM dev AS prod\nCOPY . ."}, {"target": "prod"}),
+    ],
+)
+def test_the_advice_chooses_a_dockerfile_with_the_code(site, build, files, keys):
+    warnings = site.added(compose(f"web: {{build: {build}, volumes: ['.:/app']}}") | files, *CODE)
+    follow(re.search(r"give web `(.+)` in compose.yaml", warnings)[1])
+    assert site.stack().builds[0].keys == {"context": "../shop", **keys}
+
+
+def test_a_service_with_both_web_ports_gets_the_domain_only_by_an_answer(site):
+    files = compose(f"{CADDY}, web: {{image: app}}")
+    assert "endless loop" in site.refused(files, *DOMAIN)
+    assert "serve plain HTTP on port 80" in site.added(files, *DOMAIN, "--service", "caddy", "--port", "80")
+
+
+@pytest.mark.parametrize(
+    ("services", "name", "published"),
+    [
+        (f"{CADDY}, web: {{image: app}}", "caddy", [2019]),
+        ("a: {image: a, ports: ['80:80', '${P:-53}:53/udp', '127.0.0.1:81:81', 82]}, web: {image: a}", "a", [53, 0]),
+        ("web: {image: a, ports: [{target: 80, published: 80, mode: host}, {target: 2, published: 2}]}", "web", [2]),
+    ],
+)
+def test_a_stack_with_a_domain_leaves_the_web_ports_to_the_proxy(site, services, name, published):
+    site.added(compose(services), *DOMAIN, "--service", "web", "--port", "8000")
+    assert [port["published"] for port in site.service(name)["ports"]] == published
+
+
+def test_web_ports_without_a_domain_stay_with_a_warning(site):
+    assert "a plan refuses these ports: 80, 443 of shop_caddy" in site.added(compose(CADDY))
+
+
+@pytest.mark.parametrize(
+    ("keys", "path"),
+    [
+        ("ports: ['127.0.0.1:4000:4000']", "/PATH"),
+        ("expose: [4000], labels: ['traefik.http.routers.a.rule=Host(`a`) && PathPrefix(`/api`)']", "/api"),
+    ],
+)
+def test_a_second_listener_is_offered_a_path(site, keys, path):
+    files = compose(f"web: {{image: app, ports: [3000]}}, streaming: {{image: app, {keys}}}, job: {{image: app}}")
+    warnings = site.added(files, *DOMAIN, "--service", "web")
+    assert re.findall(r"(\w+) listens too.*`(.+)`", warnings) == [
+        ("streaming", f"x-skep: {{domain: shop.example.org{path}, port: 4000}}")
+    ]
+
+
+@pytest.mark.parametrize("lines", ["ENV PORT=3000\nEXPOSE $PORT", "ENV PORT=3000"])
+def test_a_port_in_a_variable_is_no_question(site, lines):
+    site.added({"Dockerfile": DOCKERFILE + lines}, *DOMAIN)
+    assert site.service()["x-skep"]["port"] == 3000
+
+
+def test_nested_aliases_in_expose_are_not_expanded(site):
+    levels = "".join(f"x-{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 9)}]\n" for level in range(1, 13))
+    text = f"x-0: &a0 [80]\n{levels}services: {{web: {{image: app, expose: *a12}}}}"
+    assert "--port" in site.refused({"compose.yaml": text}, *DOMAIN)
+
+
+def test_each_use_of_the_developers_computer_is_named(site):
+    keys = "environment: {URL: 'http://host.docker.internal:81'}, volumes: ['./a.conf:/a.conf']"
+    warnings = site.added(compose(f"web: {{image: app, {keys}}}") | {"a.conf": "proxy_pass host.docker.internal;"})
+    assert "address instead, in a.conf, URL of web\n" in warnings
+
+
+@pytest.mark.parametrize(
+    "mount",
+    ["./conf:/conf", "./conf:/conf:z", "${C:-./conf}:/conf", "${C:-./conf}:/conf:rw", "{type: bind, source: ./conf}"],
+)
+def test_the_answer_settings_makes_a_mount_read_only(site, mount):
+    entry = mount.replace("}", ", target: /conf}") if mount.startswith("{") else f"'{mount}'"
+    files = compose(f"web: {{image: app, volumes: [{entry}]}}") | {"conf/a.ini": "a=1"}
+    assert "`:ro`" not in site.added(files, "--mount", "conf=settings")
+    assert site.service()["configs"][0]["target"] == "/conf/a.ini"
+
+
+def test_settings_arrive_under_their_names_and_without_git(site):
+    names = ("example.org:443.key", "example.org:443.crt", "a  b.ini")
+    files = compose("web: {image: app, volumes: ['./conf:/conf:ro']}") | {f"conf/{name}": "a" for name in names}
+    site.added(files | {"conf/.git/HEAD": "a"}, "--mount", "conf=settings")
+    targets = {entry["target"] for kind in ("configs", "secrets") for entry in site.service()[kind]}
+    assert targets == {f"/conf/{name}" for name in names}
+    assert not Path("stacks/shop/conf/.git").exists()
+
+
+def test_a_file_name_that_is_not_utf8_is_refused(site):
+    files = compose("web: {image: app, volumes: ['./conf:/conf:ro']}") | {os.fsdecode(b"conf/caf\xe9.ini"): "a"}
+    assert "the name of conf/caf?.ini is not UTF-8" in site.refused(files, "--mount", "conf=settings")
