@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.errors import may_carry_stack, on_http_error
+from skep.specs.stack_size import STACK_BYTES_MAX
 
 
 class Client(NamedTuple):
@@ -54,9 +55,6 @@ def connection_fault(client: Client, others: Sequence[Client]) -> str:
 
 BODY_BYTES_MAX = 4 * 1024 * 1024
 """A spec is a few KiB; a folder of a thousand of them still fits."""
-
-STACK_BYTES_MAX = 16 * 1024 * 1024
-"""A stack carries its configs and secrets. Twelve configs of Docker's maximum size fit."""
 
 CLIENT_BYTES_MAX = STACK_BYTES_MAX
 """The bodies of one client's running requests. Parsing a body takes several times its size in memory."""

@@ -27,6 +27,7 @@ from skep.specs.compose.folder import OUTSIDE
 from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host, StackFolder
 from skep.specs.compose.reader import ServiceChange, Stack, create_requests, read_stack
 from skep.specs.stack import request_text
+from skep.specs.stack_size import size_fault
 from skep.system.files import open_input, read_limited
 
 # Compose looks for its file and for its override file in different orders.
@@ -175,9 +176,12 @@ class StackRequestFile(dict[str, str]):
         spec = StackSpec(
             stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
         )
+        text = request_text(spec)
+        if message := size_fault(stack.contents, text):
+            raise CommandError(f"{name}: {plain(message)}")
         self.home = _stack_folder(f"{paths[0]}/{DEFAULT_NAMES[0]}")
         self.old_builds = _old_builds(stack, self.home)
-        super().__init__(name=name, text=request_text(spec))
+        super().__init__(name=name, text=text)
 
 
 def _old_builds(stack: Stack, home: StackFolder | None) -> list[str]:

@@ -28,7 +28,7 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
     """
     try:
         cluster, key, defaults = _identify(tree, installation, age_key)
-        files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest, defaults)
+        files = FolderFiles(tree.read, tree.entries, partial(_secret, tree, key), key.digest, defaults, is_sent=False)
         found, faults = read_folder(files, cluster, _bugs_as_faults)
     except InvalidError as error:
         raise CommitRefusedError(info, _printable(error.faults)) from error

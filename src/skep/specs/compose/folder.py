@@ -18,6 +18,7 @@ from skep.specs.compose.reader import Stack, read_stack
 from skep.specs.parse import SourceFile, parse
 from skep.specs.short_forms import name_fault
 from skep.specs.stack import request_text
+from skep.specs.stack_size import size_fault
 
 FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml", "stack.yaml", "stack.yml")
 OUTSIDE = "it is outside the installation's folder"
@@ -34,6 +35,7 @@ class FolderFiles:
     digest: a hash with the installation's key.
     defaults: those that its marker names.
     records: the builds to use in place of those in its file.
+    is_sent: the stacks go to the server in requests, whose size is limited. A server reads a commit's stacks itself.
     """
 
     read: Callable[[str], bytes]
@@ -42,6 +44,7 @@ class FolderFiles:
     digest: Callable[[bytes], str]
     defaults: Defaults
     records: Records | None = None
+    is_sent: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +123,8 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
     )
     stack = read_stack([file], name, host)
     text = request_text(StackSpec(name, stack.contents))
+    if files.is_sent and (message := size_fault(stack.contents, text)):
+        raise InvalidError([Fault(message, file=file)])
     try:
         parse([SourceFile(file, text)], asked=True)
     except InvalidError as error:

@@ -85,7 +85,14 @@ class Files:
         self._host = host
         self._report = report
         self._contents: dict[tuple[str, bool], bytes] = {}
+        self._counted: set[str] = set()
         self.decrypted: set[str] = set()
+
+    def count(self, path: str, place: Place) -> None:
+        """Count a file or folder towards the stack's limit, once for all its uses."""
+        if path not in self._counted:
+            self._counted.add(path)
+            self._report.count(FILES, 1, place)
 
     def name(self, path: str) -> str:
         """The name of a file in messages. An encrypted `.env` goes by the name of its secret."""
@@ -111,15 +118,17 @@ class Files:
         decrypt: bool = False,
         encrypted: bool = False,
         is_text: bool = False,
+        may_be_cut: bool = False,
     ) -> bytes | None:
         """The bytes of a file, or None if it can't be read.
 
         decrypt: it may be an installation's secret. encrypted: it may be ciphertext, which is returned as it is.
         Outside an installation, other ciphertext is refused only with `is_text`: a container may decrypt it.
+        may_be_cut: a file above FILE_BYTES_MAX is no error, and only its start is returned. The caller refuses it.
         """
         failed = f"can't read {place.quote(self.name(path))}"
         if (path, decrypt) not in self._contents:
-            self._report.count(FILES, 1, place)
+            self.count(path, place)
             try:
                 self._contents[path, decrypt] = self._read(path, decrypt)
             except OSError as error:
@@ -128,7 +137,7 @@ class Files:
                 return None
         content = self._contents[path, decrypt]
         self._report.count(DATA_BYTES, len(content), place)
-        if len(content) > FILE_BYTES_MAX:
+        if len(content) > FILE_BYTES_MAX and not may_be_cut:
             self._report.error(place, f"{failed}: {TOO_LARGE}")
             return None
         if encrypted:

@@ -8,7 +8,7 @@ import errno
 import json
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, islice
 
@@ -18,12 +18,13 @@ from skep.specs.compose.bodies import Namespace, has_several_tasks, is_external
 from skep.specs.compose.builds import written_contexts
 from skep.specs.compose.host import Files, StackFolder
 from skep.specs.compose.mounts import RELATIVE
-from skep.specs.compose.objects import DATA_NAME_MAX
-from skep.specs.compose.report import FILES, Place
+from skep.specs.compose.objects import DATA_KIB_LIMIT, DATA_NAME_MAX
+from skep.specs.compose.report import VALUES, Place
 from skep.specs.compose.shapes import EXTENSION, PATH_DEPTH_MAX, TOO_DEEP, Section
 
-PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".DS_Store")
-"""The files that do not make a folder full."""
+GIT = ".git"
+PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".DS_Store", GIT)
+"""The entries that do not make a folder full."""
 
 LISTED_MAX = 8
 """The most files of a folder for which an error prints the `configs` lines."""
@@ -31,12 +32,16 @@ LISTED_MAX = 8
 SETTINGS_MAX = 50
 """The most files of a folder that becomes configs."""
 
+CONFIG_BYTES_LIMIT = DATA_KIB_LIMIT["configs"] * 1024
+
 SCRIPT_MODE = 0o555
 FOLDER_MODE = 0o755
 
 _FILE_NAME = re.compile(r".+\.(?!d$)[a-zA-Z][a-zA-Z0-9]{0,9}|[A-Z][a-z]+file|\.(?:env|ht[a-z]+|[a-z]+rc)")
 SQLITE = b"SQLite format 3\0"
 PRIVATE_KEY = re.compile(rb"-----BEGIN [A-Z0-9 ]*PRIVATE KEY[A-Z ]*-----|AGE-SECRET-KEY-1[A-Z0-9]{58}")
+_INIT_SCRIPTS = "/docker-entrypoint-initdb.d/"
+"""The folder whose scripts the images of PostgreSQL, MySQL and MariaDB run on a new database."""
 _IMPORT = 'To copy files into it, see "Bring existing data" in docs/deploy.md'
 
 
@@ -110,6 +115,8 @@ class _Replacer:
         self._declared = set(self._project.section("volumes").places)
         """The keys of the user's own volumes. With such a key, any path but a file is that volume."""
         self._volume_uses: list[_Use] = []
+        self._listings: dict[str, list[str]] = {}
+        self._contents: dict[str, tuple[bytes | None, str]] = {}
         self._source_folders = {folder.directory, *written_contexts(self._project)}
         """A path that holds one of these has source code or the stack's own files, and never becomes configs."""
 
@@ -172,7 +179,25 @@ class _Replacer:
         except FileNotFoundError:
             self._require_absent(use.source)
             names = []
-        return [] if use.key in self._declared else list(islice(self._walk(use, "", names), SETTINGS_MAX + 1))
+        if use.key in self._declared:
+            return []
+        if use.source not in self._listings:
+            self._listings[use.source] = self._listing(use, names)
+        return self._listings[use.source]
+
+    def _listing(self, use: _Use, names: Sequence[str]) -> list[str]:
+        """The first files of a folder.
+
+        Releases up to 0.7.0 mounted the files of a small `.git`. They stay, since their loss would restart services.
+        """
+        with_git = list(islice(self._walk(use, "", names, set(PLACEHOLDERS) - {GIT}), SETTINGS_MAX + 1))
+        git_folders = [name.partition(f"{GIT}/")[0] + GIT for name in with_git if GIT in name.split("/")[:-1]]
+        if git_folders and len(with_git) > SETTINGS_MAX:
+            return list(islice(self._walk(use, "", names, PLACEHOLDERS), SETTINGS_MAX + 1))
+        if git_folders:
+            folder = use.place.quote(f"{use.path}/{git_folders[0]}")
+            self._report.warn(use.place, f"delete {folder}: git does not commit it, so each other clone lacks it")
+        return with_git
 
     def _add_folder(self, use: _Use, found: Sequence[str]) -> None:
         if not found:
@@ -197,18 +222,18 @@ class _Replacer:
         if is_listed:
             raise OSError(errno.EINVAL, f"{name} is a link to nothing")
 
-    def _walk(self, use: _Use, below: str, names: Sequence[str]) -> Iterator[str]:
+    def _walk(self, use: _Use, below: str, names: Sequence[str], skipped: Collection[str]) -> Iterator[str]:
         """The files among the `names` of a folder `below` the path, and in its folders."""
         if below.count("/") >= PATH_DEPTH_MAX:
             self._report.abort(use.place, TOO_DEEP)
-        for name in (posixpath.join(below, name) for name in names if name not in PLACEHOLDERS):
-            self._report.count(FILES, 1, use.place)
+        for name in (posixpath.join(below, name) for name in names if name not in skipped):
+            self._files.count(f"{use.source}/{name}", use.place)
             try:
                 inner = sorted(self._folder.entries(f"{use.source}/{name}"))
             except OSError:
                 yield name
             else:
-                yield from self._walk(use, name, inner)
+                yield from self._walk(use, name, inner, skipped)
 
     # --- Folders of settings
 
@@ -227,8 +252,8 @@ class _Replacer:
         for_data = f"If the service keeps data there, {_declare(use)}. That volume does not get these files"
         for name in (name for name in found if not self._is_covered(use, name)):
             file = use.below(name)
-            content = self._files.content(file.source, use.place)
-            if content and (fault := _content_fault(file, content)):
+            content, fault = self._content(file)
+            if content and fault:
                 self._fail(use, f"cannot become configs: {name} {fault}. {for_data}")
                 return
             if content is not None:
@@ -248,11 +273,19 @@ class _Replacer:
 
     # --- Files
 
+    def _content(self, use: _Use) -> tuple[bytes | None, str]:
+        """A file's content, and why it cannot be a config. Each file is read once, even if many services mount it."""
+        self._report.count(VALUES, 1, use.place)
+        if use.source not in self._contents:
+            content = self._files.content(use.source, use.place, may_be_cut=True)
+            self._contents[use.source] = content, "" if content is None else _content_fault(use, content)
+        return self._contents[use.source]
+
     def _add_config(self, use: _Use) -> None:
-        content = self._files.content(use.source, use.place)
+        content, fault = self._content(use)
         if content is None:
             return
-        if fault := _content_fault(use, content):
+        if fault:
             self._fail(use, fault)
             return
         self._add_file("configs", use, content)
@@ -337,12 +370,35 @@ def _content_fault(use: _Use, content: bytes) -> str:
         return f"is empty, which a config cannot be. Give it content. If the service writes it, {folder}"
     if content.startswith(SQLITE):
         return f"is an SQLite database, which would keep no change as a config. Instead, {folder}. {_IMPORT}"
+    if len(content) >= CONFIG_BYTES_LIMIT:
+        return large_file_fault(use.path, use.target, use.service, use.folder)
     if PRIVATE_KEY.search(content):
         return (
             "has a private key, which a config does not hide. Store it with `skep secret set NAME`, delete the file, "
             f"and mount `../../secrets/NAME{SUFFIX}:{use.target}`"
         )
     return ""
+
+
+def large_file_fault(path: str, target: str, service: Section, folder: str = "") -> str:
+    """Why a mounted file is too large, and what helps. `folder` is the mounted path, if the file lies inside it."""
+    into_image = _into_image(folder or path, target.removesuffix(path.removeprefix(folder) if folder else ""), service)
+    start = f"is too large for a config, which must be smaller than {DATA_KIB_LIMIT['configs']} KiB"
+    if not (target.startswith(_INIT_SCRIPTS) and target.endswith(".sql")):
+        return f"{start}. To put it into the image, {into_image}"
+    mount = "" if folder else ", and add `.gz` to both paths of the mount"
+    compressed = f"The database also runs a compressed script: run `gzip` on it{mount}"
+    return f"{start}. {compressed}. If that is too large, {into_image}"
+
+
+def _into_image(path: str, target: str, service: Section) -> str:
+    """The edit with which a build supplies a mounted path."""
+    image = service.get("image", "")
+    if not image or "build" in service.places:
+        return f"replace the mount by a COPY to {target} in the Dockerfile"
+    dockerfile = f"FROM {service.at('image').template or image}\nCOPY {json.dumps([path, target], ensure_ascii=False)}"
+    inline = json.dumps(dockerfile, ensure_ascii=False)
+    return f"replace the mount and `image` by `build: {{dockerfile_inline: {inline}}}`"
 
 
 def _full_folder_fault(use: _Use, found: Sequence[str], cause: str) -> str:
