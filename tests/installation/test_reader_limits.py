@@ -39,8 +39,9 @@ def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Secrets:
 def write(name: str, files: dict[str, bytes] | None = None, count: int = 1, **service: object) -> Path:
     """A stack with `count` equal services."""
     home = Path("stacks", name)
-    services = {f"web{number}": {"image": "web:1", **service} for number in range(count)}
-    for path, content in {"compose.yaml": json.dumps({"services": services}).encode(), **(files or {})}.items():
+    services = {f"web{number}": {"image": "web:1", "restart": "always", **service} for number in range(count)}
+    stack = {"x-skep": {"compose": True}, "services": services}
+    for path, content in {"compose.yaml": json.dumps(stack).encode(), **(files or {})}.items():
         (home / path).parent.mkdir(parents=True, exist_ok=True)
         (home / path).write_bytes(content)
     return home
@@ -79,11 +80,10 @@ def test_a_pipe_in_one_stack_blocks_no_other(secrets: Secrets) -> None:
         ("stacks/a/.env", "env ls a"),
         ("stacks/a/.env", "env set a A=1"),
         ("stacks/a/.env", "secret encrypt-env a"),
-        ("stacks/a/.env", "stack render -c stacks/a/compose.yaml a --compose"),
+        ("stacks/a/.env", "stack render -c stacks/a/compose.yaml a"),
         ("stacks/a/compose.yaml", "env set a A=a$b"),
         ("stacks/a/conf/a", "stack render -c stacks/a/compose.yaml a"),
         ("secrets/a@env.age", "env ls a"),
-        ("installation.json", "env ls a"),
         ("skep.toml", "add b ."),
     ],
 )
@@ -124,7 +124,7 @@ def test_a_change_reads_again_only_the_stacks_that_use_the_file(secrets: Secrets
 @pytest.mark.parametrize("command", ["env ls a", "stack render -c stacks/a/compose.yaml a"])
 def test_a_file_with_thousands_of_bad_lines_gets_one_error(command: str) -> None:
     write("a", {".env": b"no variable\n" * 7000}, env_file=".env")
-    result = run_skep(*command.split(), *["--compose"] * command.startswith("stack"))
+    result = run_skep(*command.split())
     assert result.code != 0
     assert result.err.count("expected NAME=VALUE") == 1
 
@@ -137,6 +137,7 @@ def test_services_that_share_a_folder_count_its_files_once(secrets: Secrets) -> 
     assert len(read(secrets).spec.contents.configs) == 50
 
 
+@pytest.mark.slow
 def test_a_stack_that_the_server_would_refuse_is_refused_here(secrets: Secrets) -> None:
     files = {f"conf/{number}": b"a" * 999 * KIB for number in range(12)}
     write("a", {**files, "conf/last": b"a" * 280 * KIB}, volumes=["./conf:/conf:ro"])

@@ -47,6 +47,8 @@ class Stack:
     """The result of reading stack files. `swarm_only`, `occasional`, `notes` and `encrypted` are as in `Report`.
 
     files: the names of all files that it was read from.
+    hidden_paths: the mounts under `!override` whose warning depends on the project's files.
+    sample_warnings: the warnings that name published passwords. Commands print them last.
     """
 
     name: str
@@ -59,6 +61,7 @@ class Stack:
     builds: tuple[ServiceBuild, ...] = field(default=(), kw_only=True)
     implied_volumes: tuple[ImpliedVolume, ...] = field(default=(), kw_only=True)
     hidden_paths: tuple[HiddenPath, ...] = field(default=(), kw_only=True)
+    sample_warnings: tuple[Fault, ...] = field(default=(), kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
     files: frozenset[str] = field(default=frozenset(), compare=False)
 
@@ -166,8 +169,7 @@ def read_stack(
     report.check()
     if report.has_compose_key:
         production.warn_about_gaps(contents, project, report)
-    if report.is_installed:
-        warn_of_sample_values(project, report)
+    sample_warnings = warn_of_sample_values(project, report) if report.is_installed else ()
     return Stack(
         namespace.stack,
         contents,
@@ -181,6 +183,7 @@ def read_stack(
         builds=tuple(built),
         implied_volumes=implied_volumes,
         hidden_paths=hidden_paths,
+        sample_warnings=sample_warnings,
     )
 
 
