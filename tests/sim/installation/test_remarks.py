@@ -45,12 +45,21 @@ def first_remarks(roads: Roads, *, is_rebuild: bool = False) -> list[str]:
 
 def test_a_first_plan_describes_releases_and_backups(roads: Roads) -> None:
     write(roads, {"build": "."})
-    password, gap, schedule, content, drill = first_remarks(roads)
-    assert "choose your own POSTGRES_PASSWORD" in password
+    gap, schedule, content, drill = first_remarks(roads)
     assert "can lose requests" in gap
     assert "is backed up to offsite every day" in schedule
-    assert {password, gap, content, drill} <= {*remarks(roads.laptop.plan())}
+    assert {gap, content, drill} <= {*remarks(roads.laptop.plan())}
     assert not first_remarks(roads, is_rebuild=True)
+
+
+def test_only_a_first_plan_names_published_passwords(roads: Roads) -> None:
+    write(roads, {"image": "web:1"})
+    laptop = roads.laptop
+    for client in (None, laptop):
+        [line] = plan_stacks(client, laptop.read()).samples
+        assert "choose your own POSTGRES_PASSWORD" in line
+    assert "choose your own" not in laptop.plan()
+    assert not plan_stacks(None, laptop.read(), StackOptions(is_rebuild=True), is_new=True).samples
 
 
 def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:

@@ -18,7 +18,7 @@ from skep.cli.install.servers import announce_install, expect_servers, is_record
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
-from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
+from skep.cli.install.stacks.plan import SAMPLES_HEADING, StacksPlan, plan_stacks
 from skep.cli.output import plain
 from skep.installation.ignored import files_of
 from skep.installation.server_settings import FolderSettings
@@ -123,7 +123,7 @@ class ApiLeader:
         }
         unfinished = self._unfinished(client) if client and is_final and not groups else []
         preview = Preview(
-            {**sections, "Unfinished": unfinished, **self._rebuild_plan},
+            {**sections, "Unfinished": unfinished, **self._rebuild_plan, SAMPLES_HEADING: stacks.samples},
             machines_differ=bool(groups),
             content_differs=bool(repositories) or stacks.has_work or source.has_work or switches,
             is_settled=stacks.is_settled and source.is_settled and installed is not None and not unfinished,

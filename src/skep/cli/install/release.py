@@ -21,7 +21,7 @@ from skep.cli.install.short.steps import ReleaseSteps
 from skep.cli.install.source import source_of
 from skep.cli.install.stacks.deploys import Delivered, deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
+from skep.cli.install.stacks.plan import SAMPLES_HEADING, StacksPlan, plan_stacks
 from skep.cli.install.stacks.server import object_paths
 from skep.cli.output import plain, say, tell
 from skep.cli.polling import poll
@@ -92,7 +92,7 @@ class ApiRelease:
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in self.stacks})
         notes = (f"stack/{plain(name)}: skipped. It has errors" for name in unread)
         preview = Preview(
-            {"Stacks": [*self._told, *notes, *warnings]},
+            {"Stacks": [*self._told, *notes, *warnings], SAMPLES_HEADING: plan.samples},
             content_differs=plan.has_work,
             stacks=plan.due,
             files=files_of(self.stacks),

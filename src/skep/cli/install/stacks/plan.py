@@ -33,6 +33,8 @@ _ACTIONS = {
     Verdict.NAMED: "deploy again",
 }
 
+SAMPLES_HEADING = "Published passwords"
+
 _IF_BUILT = "deploy if an image changes"
 
 _NO_SECOND_QUESTION = "skep prints them during the deploy, and does not ask again. Changed services may restart."
@@ -67,6 +69,7 @@ class StacksPlan:
     obstacles: the reasons why the lines may lack a restart.
     due: the stacks that a comparison has found to need a deploy.
     stacks, notes: the parts that make up the `lines`. commits: those of the deployed builds, by workload.
+    samples: the warnings about the published passwords of new stacks. They are no part of `lines`, but end the plan.
     """
 
     lines: Sequence[str]
@@ -77,6 +80,7 @@ class StacksPlan:
     stacks: Sequence[PlannedStack] = ()
     notes: Sequence[str] = ()
     commits: Mapping[str, str] = field(default_factory=dict)
+    samples: Sequence[str] = ()
 
 
 def plan_stacks(
@@ -111,6 +115,7 @@ def plan_stacks(
         stacks=planned,
         notes=notes,
         commits=found.commits,
+        samples=_sample_lines((stack for stack in stacks if stack.spec.name not in found.generations), options),
     )
 
 
@@ -222,7 +227,16 @@ def _uncompared(stacks: Sequence[FolderStack], options: StackOptions, cause: str
     if stacks and options.adopt:
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
     obstacles = (plain(cause) or "No server responds.",) if stacks and not is_new else ()
-    return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles, notes=lines)
+    samples = _sample_lines(stacks, options)
+    return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles, notes=lines, samples=samples)
+
+
+def _sample_lines(stacks: Iterable[FolderStack], options: StackOptions) -> list[str]:
+    """The warnings about the published passwords of stacks that may be new."""
+    if options.is_rebuild or options.pull is Pull.ONLY:
+        return []
+    deployed = (stack.stack for stack in stacks if stack.spec.name not in options.skipped)
+    return [remark_line(Remark.warning(str(warning))) for stack in deployed for warning in stack.sample_warnings]
 
 
 def _undefined(stack: FolderStack, stacks: Sequence[FolderStack]) -> list[Remark]:
@@ -266,7 +280,8 @@ def _obstacles(error: CommandError) -> list[str]:
 def _folder_remarks(stack: FolderStack, specs: Sequence[StackSpec], *, may_be_new: bool) -> list[Remark]:
     """The remarks about a stack that need no server. `specs` are the stacks that are deployed with it."""
     read = stack.stack
-    warnings = (warning for warning in read.warnings if may_be_new or not read.is_for_first_deploy(warning))
+    others = (warning for warning in read.warnings if warning not in read.sample_warnings)
+    warnings = (warning for warning in others if may_be_new or not read.is_for_first_deploy(warning))
     return [
         *(Remark(str(warning), read.severity(warning)) for warning in warnings),
         *warnings_among(stack.spec, specs),
