@@ -121,6 +121,11 @@ def test_only_the_committed_values_of_env_files_are_samples(secrets: Secrets) ->
     assert not samples(secrets)
 
 
+def test_an_encoded_password_in_a_url_is_named_as_the_other_side(secrets: Secrets) -> None:
+    added(secrets, web("environment: {DB_PASS: hunter2!, DB_URL: 'mysql://a:hunter2%21@db'}"))
+    assert "If DB_PASS and DB_PASSWORD are for one database" in samples(secrets)
+
+
 def test_the_other_side_in_an_env_file_is_named(secrets: Secrets) -> None:
     added(secrets, web("environment: {DB_PASS: hunter2}, env_file: a.env") | {"a.env": "DB_URL=a://b:hunter2@c"})
     assert "If DB_PASS and DB_URL of secrets/shop-a-env.age are for one database" in samples(secrets)

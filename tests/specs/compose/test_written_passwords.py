@@ -62,6 +62,7 @@ def test_only_the_password_changes(before: str, after: str, value: str, line_end
         "command: mysqladmin -p$$PASSWORD --password=$$(cat a) --password-file a --no-password db",
         "secrets: [{source: password}]",
         "invalid: [",
+        "'': a",
     ],
 )
 def test_other_values_are_no_passwords(text: str) -> None:

@@ -34,7 +34,7 @@ _COUNT = re.compile(r"(?:TOKENS|KEYS)=\d+$", re.IGNORECASE)
 
 _ARGUMENT = r"""(?:"([^"\n]++)"|'([^'\n]++)'|([^\s"'`;&|<>()\\-][^\s"'`;&|<>()\\]*+))"""
 _OPTION = r"--(?:requirepass|masterauth|(?!no-|skip-|ask-)(?:[a-z.-]{1,40}[.-])?(?:password|pass|secret|token))"
-_URL_LOGIN = re.compile(r"""://[^/@\s:"']*+:([^/\s"',?]+)@""")
+_URL_LOGIN = re.compile(r"""://[^/@\s:"']*+:([^/\s"'?]+)@""")
 _MYSQL_ADDRESS = re.compile(r"""(?:^|[\s="'])[\w.\x01-]{1,64}+:([^\s@]{1,256}+)@(?:tcp|unix)\(""")
 _INSIDE = (
     _URL_LOGIN,

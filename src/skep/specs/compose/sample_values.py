@@ -4,6 +4,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from urllib.parse import unquote
 
 from skep.model.errors import Fault
 from skep.model.folder import ENV_SECRET, STACKS, SUFFIX
@@ -119,7 +120,7 @@ def _equality_note(file: str, variables: Sequence[tuple[str, str, str]]) -> str:
     holders: dict[str, list[tuple[str, str]]] = {}
     for source, name, value in variables:
         for password in () if is_for_login(name) else sorted(passwords_of(name, value)):
-            holders.setdefault(password, []).append((source, name))
+            holders.setdefault(unquote(password), []).append((source, name))
     notes = []
     for group in holders.values():
         names = [name if source == file else f"{name} of {source}" for source, name in group if is_for_database(name)]

@@ -103,7 +103,7 @@ class ComposeText:
         entries = node.value.items() if isinstance(node.value, dict) else [("", item) for item in _items(node)]
         command = ""
         for key, child in entries:
-            way = (*keys, key) if key else keys
+            way = (*keys, key) if isinstance(node.value, dict) else keys
             if isinstance(child.value, dict | list):
                 yield from self._walk(child, way, in_flow=in_flow)
                 continue
@@ -113,7 +113,7 @@ class ComposeText:
             if has_variables or (name.isupper() and keys and keys[0].startswith("x-")):
                 start = assignment.end() if assignment else 0
                 scalar = replace(scalar, keys=(*keys, name), name=name, start=start)
-            elif not key and keys[-1] in _COMMAND_KEYS:
+            elif not key and way[-1] in _COMMAND_KEYS:
                 command = f"{command}{scalar.text} "[-256:]
             yield scalar
 

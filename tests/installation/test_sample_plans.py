@@ -1,0 +1,33 @@
+"""The first plan of a stack ends with its published passwords, in each command and in each form."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from skep.cli.install.short.console import ShortTerminal
+from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.terminal import Terminal
+from tests.installation.test_short_report import Shop, laptop, shop, site
+from tests.sim.installation.test_deploy import release_of
+
+__all__ = ["laptop", "shop", "site"]
+
+
+@pytest.mark.parametrize("is_short", [True, False])
+def test_only_the_first_deploy_ends_its_plan_with_samples(
+    shop: Shop, capsys: pytest.CaptureFixture[str], is_short: bool
+) -> None:
+    def plan(tag: int) -> list[str]:
+        shop.laptop.write("shop", web={"image": f"web:{tag}", "environment": {"ADMIN_PASSWORD": "test123"}})
+        preview = release_of(Mock(laptop=shop.laptop), StackOptions(is_short=is_short)).preview([])
+        terminal = (ShortTerminal if is_short else Terminal)(is_confirmed=True)
+        capsys.readouterr()
+        terminal.show({"Builds": ["a build"], **preview.sections}, [])
+        return capsys.readouterr().out.splitlines()
+
+    *others, heading, last = plan(1)
+    assert heading == "Published passwords:"
+    assert "ADMIN_PASSWORD" in last
+    assert "choose your own" not in str(others)
+    shop.laptop.install()
+    assert heading not in plan(2)
