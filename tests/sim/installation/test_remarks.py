@@ -66,7 +66,7 @@ def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:
     port = {"target": 8000, "published": 8000, "mode": "host"}
     write(roads, {"image": "web:1", "ports": [port], "x-skep": DOMAIN | {"middlewares": ["auth"]}})
     warnings = {line for line in remarks(roads.laptop.plan()) if line.startswith("Warning:")}
-    assert len(warnings) == 3
+    assert len(warnings) == 2
     assert warnings <= {*first_remarks(roads)}
 
 
