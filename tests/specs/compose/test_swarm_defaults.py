@@ -123,8 +123,8 @@ def test_one_line_lists_the_ports_that_are_left_out() -> None:
 
 def test_an_open_database_gets_a_warning_beside_the_list() -> None:
     others = {"db": {"image": "postgres:17", "ports": ["5432:5432"]}}
-    note, _, warning = map(str, port_remarks(read({"ports": ["222:22"]}, others=others, defaults=OLD_DEFAULTS).spec))
-    assert note == "ports open to everybody who can reach the hosts: 5432 of shop_db; 222 of shop_web"
+    note, warning = map(str, port_remarks(read({"ports": ["222:22"]}, others=others, defaults=OLD_DEFAULTS).spec))
+    assert note.startswith("ports open to everybody who can reach the hosts: 222 of shop_web. Every visitor")
     assert warning.startswith("warning: remove the entry from `ports`")
     assert "a database is open to everybody, even behind ufw: 5432 of shop_db." in warning
     assert warning.endswith("`skep forward shop db 5432`")
@@ -132,10 +132,10 @@ def test_an_open_database_gets_a_warning_beside_the_list() -> None:
 
 def test_only_ports_of_the_routing_mesh_are_said_to_hide_visitors() -> None:
     direct = {"target": 587, "published": 587, "mode": "host"}
-    _, note = map(str, port_remarks(read({"ports": ["25:25", "53:53/udp", direct]}).spec))
-    assert "a private address, and IPv6 may hang, at 25, 53/udp of shop_web." in note
-    assert "`mode: host`" in note
-    assert len(port_remarks(read({"ports": [direct]}).spec)) == 1
+    [note] = map(str, port_remarks(read({"ports": ["25:25", "53:53/udp", direct]}).spec))
+    assert "25, 587, 53/udp of shop_web. Unless a port has `mode: host`, every visitor seems to have a private" in note
+    [note] = map(str, port_remarks(read({"ports": [direct]}).spec))
+    assert note.endswith(": 587 of shop_web")
 
 
 def test_two_host_ports_on_one_target_get_a_warning() -> None:

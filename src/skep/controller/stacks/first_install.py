@@ -53,7 +53,7 @@ def remarks_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec], now_s: fl
     workloads = [workload for stack in folder for workload in workloads_of(stack, stack.cluster)]
     yield from policy_notes(backup_policies(survey.workloads), (), workloads, now_s)
     if effects := policy_effects(spec.name, spec.contents, workloads, {}):
-        yield from set_notes(spec.name, effects, {}, now_s)
+        yield from set_notes(spec.name, effects, {}, now_s, is_first=True)
 
 
 def _survey(spec: StackSpec, folder: Sequence[StackSpec]) -> StackSurvey:

@@ -177,10 +177,17 @@ def policy_effects(
     )
 
 
-def set_notes(stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float) -> Iterator[Remark]:
-    """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known."""
+def set_notes(
+    stack: str, effects: PolicyEffects, sizes: Mapping[str, int | None], now_s: float, *, is_first: bool = False
+) -> Iterator[Remark]:
+    """Describe the backups of a stack. `sizes` are those of its volumes, as far as they are known.
+
+    A policy that `is_first` of its stack gets a single note, if it is complete and needs no compromise.
+    """
     members = effects.data.members
-    if members:
+    if members and is_first and _is_usual(effects):
+        yield Remark(_summary(stack, effects, now_s))
+    elif members:
         yield from as_notes(_backup_notes(stack, effects, now_s))
         if effects.stops:
             yield from as_notes(_stop_notes(stack, effects, sizes))
@@ -208,11 +215,35 @@ def changed_set_notes(
     """
     if new == old:
         return []
-    notes = [*set_notes(stack, new, sizes, now_s)]
+    notes = [*set_notes(stack, new, sizes, now_s, is_first=old is None)]
     if old is None or old.policy.to != new.policy.to or {*notes} <= {*set_notes(stack, old, sizes, now_s)}:
         return notes
     described = as_notes([*_backup_notes(stack, old, now_s), _drill_note(stack, old, now_s)])
     return [note for note in notes if not old.data.members or note not in described]
+
+
+def _is_usual(effects: PolicyEffects) -> bool:
+    """Whether a policy has all parts of `backup: NAME`, stops no service, and saves all members each time."""
+    policy = effects.policy
+    is_complete = bool(policy.schedule and policy.drill and policy.keep and policy.before_release)
+    return is_complete and not effects.stops and not (policy.every_s and _needing_a_stop(effects))
+
+
+def _summary(stack: str, effects: PolicyEffects, now_s: float) -> str:
+    policy = effects.policy
+    frequent = f"every {duration_text(policy.every_s)}, " if policy.every_s else ""
+    when = f"{due_text(policy.schedule, policy.timezone, now_s)}, {frequent}and before each new image"
+    content = ", ".join(map(_content_text, effects.data.members))
+    freeze = _outage_text(effects) if effects.freezes else ""
+    return (
+        f"stack {stack} is backed up to {policy.to} {when}{_release_limit(effects)}: {content}{freeze}. "
+        f"{kept_text(policy.keep)}. A drill runs {due_text(policy.drill, policy.timezone, now_s)}"
+    )
+
+
+def _needing_a_stop(effects: PolicyEffects) -> list[str]:
+    """The volumes whose files only a backup with a stop saves."""
+    return [member.volume for member in effects.data.members if member.while_ == "stopped" and not member.dumped_by]
 
 
 def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[str]:
@@ -237,7 +268,7 @@ def _frequent_note(stack: str, effects: PolicyEffects) -> Remark:
     """Say what the frequent backups will save. If that is nothing, this is a warning."""
     members = effects.data.members
     backups = f"the frequent backups of stack {stack}, every {duration_text(effects.policy.every_s)},"
-    stopped = [member.volume for member in members if member.while_ == "stopped" and not member.dumped_by]
+    stopped = _needing_a_stop(effects)
     if not stopped:
         return Remark(f"{backups} stop no service")
     why = f"they stop no service, and the files of {listing(stopped)} need a stop"

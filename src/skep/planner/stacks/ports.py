@@ -26,24 +26,30 @@ CLOSING_ADVICE = "the entry from `ports`, since other services need no published
 
 
 def port_remarks(stack: StackSpec) -> list[Remark]:
-    """Notes on a stack's published ports, and warnings for open databases and for ports that stay closed."""
+    """A note on a stack's published ports, and warnings for open databases and for ports that stay closed.
+
+    Each open port is named once.
+    """
     services = stack.contents.services
-    remarks = []
-    published = (port for service in services for port in open_ports(service.body))
+    others = [service for service in services if not _is_database(service)]
     expected = proxy_ports([stack])
-    if ports := [port for port in published if (port.service, f"{port.number}/{port.protocol}") not in expected]:
-        remarks.append(Remark(f"ports {OPEN}: {ports_text(ports)}"))
-    if ports := [port for service in services if not _is_database(service) for port in mesh_ports(service.body)]:
-        remarks.append(Remark(_mesh_text(ports)))
+    published = (port for service in others for port in open_ports(service.body))
+    listed = {port for port in published if (port.service, f"{port.number}/{port.protocol}") not in expected}
+    in_mesh = {port for service in others for port in mesh_ports(service.body)}
+    remarks = [Remark(_open_text(listed | in_mesh, in_mesh))] if listed or in_mesh else []
     if ports := [port for service in services for port in shadowed_ports(service.body)]:
         remarks.append(Remark.warning(_shadowed_text(ports)))
     databases = (service for service in services if _is_database(service) and any(open_ports(service.body)))
     return [*remarks, *(_database_warning(stack.name, service) for service in databases)]
 
 
-def _mesh_text(ports: Iterable[OpenPort]) -> str:
+def _open_text(ports: set[OpenPort], in_mesh: set[OpenPort]) -> str:
+    text = f"ports {OPEN}: {ports_text(ports)}"
+    if not in_mesh:
+        return text
+    start = "Every" if in_mesh == ports else "Unless a port has `mode: host`, every"
     return (
-        f"every visitor seems to have a private address, and IPv6 may hang, at {ports_text(ports)}. "
+        f"{text}. {start} visitor seems to have a private address, and IPv6 may hang. "
         "For an allow-list or a mail server, give the port `mode: host`"
     )
 

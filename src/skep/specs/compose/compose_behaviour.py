@@ -1,15 +1,27 @@
-"""The settings that only Compose acts on: further host names, and a missing `restart`."""
+"""The settings that only Compose acts on: further host names, optional parts, and a missing `restart`."""
 
 import posixpath
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Mapping
 
+from skep.model.database_images import is_data_store
 from skep.model.errors import shortened
 from skep.specs.compose.bodies import has_job_mode
-from skep.specs.compose.report import QUOTED_MAX, Report
+from skep.specs.compose.report import QUOTED_MAX, Place, Report
 from skep.specs.compose.shapes import EXTENSION, Section
 
 HOST_NAMES = "host_names"
 """The key under which a service's section lists its further names on all of its networks."""
+
+OFF = "off"
+"""The profile that skep advises for a service that should not run. It gets no warning."""
+
+_SERVER_COMMAND = re.compile(
+    r"(?:^|[\s/])(?:serve|server|runserver|worker|beat|scheduler|sidekiq|gunicorn|uvicorn|daphne|puma|nginx|php-fpm"
+    r"|supervisord|crond?|mysqld|mariadbd|mongod|(?:redis|valkey)-server|(?:queue|schedule):work)(?:\s+(?!-t\b)|$)"
+    r"|^postgres\b|\b(?:npm|pnpm|yarn)(?: run)? (?:start|dev)(?:\s|$)"
+)
+"""Programs and subcommands that do not end by themselves."""
 
 
 def apply_host_names(project: Section, report: Report) -> None:
@@ -42,12 +54,40 @@ def _link(service: Section, link: Section, services: Section, report: Report) ->
         services[target][HOST_NAMES] = [*services[target].get(HOST_NAMES, ()), alias]
 
 
+def report_left_out(disabled: Mapping[str, Section], report: Report) -> None:
+    """Name the services outside of the active profiles. A file that was written for Compose expects that."""
+    places = {name: service.at("profiles") for name, service in disabled.items() if service["profiles"] != [OFF]}
+    switch = "COMPOSE_PROFILES in .env" if report.is_folder else "--profile"
+    if not report.has_compose_key:
+        for place in places.values():
+            report.warn(place, f"the service is left out; enable it with {switch}")
+    else:
+        _note_once(places, "left out by their `profiles`", f"To enable one, use {switch}", report)
+
+
+def note_optional_variables(project: Section, report: Report) -> None:
+    """Name the variables that a file for Compose passes on only if they are set."""
+    environments = (service.section("environment") for service in project.section("services").values())
+    places = {name: one.at(name) for one in environments for name, value in one.items() if value is None}
+    _note_once(places, "optional variables that the stack's .env does not set", "`skep env set` sets one", report)
+
+
+def _note_once(places: Mapping[str, Place], heading: str, advice: str, report: Report) -> None:
+    """One note with all these names, for the stack's first deploy."""
+    if places:
+        first = next(iter(places.values()))
+        place = Place(first.file, first.line)
+        message = f"{heading}: {shortened(', '.join(places), QUOTED_MAX)}. {advice}"
+        report.note(place, message)
+        report.warn_occasionally(place, message, "")
+
+
 def warn_about_restarts(project: Section, awaited: Collection[str], report: Report) -> None:
     """Name the services that may count on Compose's default, which never restarts a container.
 
     Most services of most stack files have no restart policy and never exit. So without --compose this takes a hint:
-    a command of the service's own, a `restart` on another service, or the file's name. A service with a `database`
-    or a `domain` is meant to keep running.
+    a command of the service's own, a `restart` on another service, or the file's name. A server is meant to keep
+    running.
     """
     services = project.section("services")
     if report.as_compose and not report.has_compose_key:
@@ -59,7 +99,7 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         name
         for name, service in services.items()
         if name not in awaited and service.keys().isdisjoint({"restart", "deploy"})
-        if service.section(EXTENSION).keys().isdisjoint({"database", "domain"})
+        if not _is_server(service)
         if has_restart
         or service.keys() & {"command", "entrypoint"}
         or ("compose" in posixpath.basename(service.place.file) and not is_installed)
@@ -74,6 +114,18 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
             report.warn_occasionally(place, advice + message, subject)
         else:
             report.unlike_compose(place, message, subject)
+
+
+def _is_server(service: Section) -> bool:
+    """Whether a service shows that it keeps running. A database's image with another command may be a client."""
+    if service.section(EXTENSION).keys() & {"database", "domain"} or service.places.keys() & {"ports", "expose"}:
+        return True
+    if service.section("healthcheck").get("test", ["NONE"]) != ["NONE"]:
+        return True
+    words = [*service.get("entrypoint", ()), *service.get("command", ())]
+    if not words or words[0].startswith("-"):
+        return is_data_store(service.get("image", ""))
+    return bool(_SERVER_COMMAND.search(" ".join(words)))
 
 
 def _warn_about_no_restart(services: Section, awaited: Collection[str], report: Report) -> None:

@@ -164,6 +164,8 @@ def read_stack(
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)
+    if report.has_compose_key and report.is_folder:
+        compose_behaviour.note_optional_variables(project, report)
     contents = with_release_defaults(_contents(namespace, sources), project, built)
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()

@@ -76,8 +76,8 @@ class Report:
     defaults: as in `Host`.
     occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
         the deploy that creates or adopts the stack.
-    notes: the warnings that ask for no action, which commands print as notes. All are about left-out ports, so a
-        folder's plan repeats them only if it sets ports.
+    notes: the warnings that ask for no action, which commands print as notes. A folder's plan repeats them only
+        if it sets ports, since the others are for the first deploy.
     encrypted: the values that no message may quote.
     """
 

@@ -45,7 +45,7 @@ class ServiceFiles:
                 environment.put(name, variables.get(name, place), place._replace(template=f"${{{name}}}"))
                 if environment[name] is None and name not in service.section("environment"):
                     del environment[name]
-                elif environment[name] is None and self.report.is_folder:
+                elif environment[name] is None and self.report.is_folder and not self.report.has_compose_key:
                     self.report.warn(place, "has no value, because the stack's .env does not set it")
             elif not value and self.shell.get(name):
                 self.report.differs(place, "the empty value stays empty", "takes the value from your environment")
