@@ -69,6 +69,8 @@ class FakeProbes:
     """`pairs` has the node IDs of each probe and peer that were ever tried.
 
     `image_volumes` has the paths of each image's `VOLUME`s, and whether its containers have written there.
+    `image_databases` has the SQLite files that each image's containers write in their layers, beside the code.
+    `copies` has the volume into which a user has rescued them, by container ID.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -77,6 +79,8 @@ class FakeProbes:
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.pairs: set[tuple[str, str]] = set()
         self.image_volumes: dict[str, dict[str, bool]] = {}
+        self.image_databases: dict[str, list[str]] = {}
+        self.copies: dict[str, str] = {}
         self._running: dict[tuple[str, str], Callable[[], bool]] = {}
 
     def start(
@@ -139,6 +143,20 @@ class FakeProbes:
                 yield f"container {id}"
                 for mount in mounts:
                     yield f'mount {id} {mount.volume} {"written" if mount.is_written else "unused"} "{mount.path}"'
+                yield from (f"database {id} layer - {path[1:]}" for path in self._databases(host, id))
+                yield from ([f"copy {id} {self.copies[id]} current"] if id in self.copies else ())
+                yield f"layer {id}"
+
+    def _databases(self, host: "Host", id: str) -> list[str]:
+        """A container with a mount at /database keeps its databases there."""
+        services = host.swarm.services if host.swarm else None
+        tasks = (
+            (task for service in services.listed() for task in services.named(service.name).tasks) if services else ()
+        )
+        task = next(task for task in tasks if task.container_id == id)
+        mounts = json.loads(task.made_of)["ContainerSpec"].get("Mounts") or ()
+        is_moved = any(mount["Target"] == "/database" for mount in mounts)
+        return [] if is_moved else self.image_databases.get(unaliased(task.image).partition("@")[0], [])
 
     def _report(self, host: "Host", own: Condition, volumes: list[str]) -> list[str]:
         today_s = self._kernel.clock.wall_s() // DAY_S * DAY_S

@@ -190,6 +190,10 @@ class Pins:
 
     async def declared(self, cluster: str) -> list[WorkloadSpec]:
         """The cluster's workloads with mounts, including services that their stack has yet to deploy."""
+        return [spec for spec in await self.workloads(cluster) if spec.mounts]
+
+    async def workloads(self, cluster: str) -> list[WorkloadSpec]:
+        """Like `declared`, with the workloads that have no mounts."""
         documents = [document for document in await self._catalog.list() if not (document.removed or document.fault)]
         specs = {
             document.key.name: spec_of(document.spec) for document in documents if document.key.kind is Kind.WORKLOAD
@@ -198,7 +202,7 @@ class Pins:
             place = getattr(spec_of(stack.spec), "cluster", "") or cluster
             specs |= {spec.name: spec for spec in wanted_workloads(stack.spec, place).values()}
         workloads = (spec for spec in specs.values() if isinstance(spec, WorkloadSpec))
-        return [spec for spec in workloads if spec.mounts and spec.cluster in ("", cluster)]
+        return [spec for spec in workloads if spec.cluster in ("", cluster)]
 
     async def set_policies(self, cluster: str) -> dict[str, tuple[str, StackPolicy]]:
         """The stack and the policy of each declared volume that belongs to a set.

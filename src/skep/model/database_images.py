@@ -21,11 +21,12 @@ _SERVERS: dict[str, Server] = {
 USUAL_PORTS: dict[str, int] = {"postgres": 5432, "mariadb": 3306, "mysql": 3306, "mongo": 27017}
 """By server, the port on which it listens by default."""
 
-_OTHER_STORES = re.compile(
-    r"(redis|redis-stack|valkey|keydb|memcached|clickhouse|elasticsearch|opensearch"
-    r"|mysql|percona|mongodb|mongodb-community|mongodb-enterprise)(-server)?"
+_OTHER_DATABASES = re.compile(
+    r"(clickhouse|elasticsearch|opensearch|mysql|percona|mongodb|mongodb-community|mongodb-enterprise)(-server)?"
 )
-"""The last parts of the names of further databases and caches. skep knows nothing about their files."""
+"""The last parts of the names of further databases. skep knows nothing about their files."""
+
+_CACHES = re.compile(r"(redis|redis-stack|valkey|keydb|memcached)(-server)?")
 
 _OFFICIAL_LAYOUT = re.compile(
     r"(.*/library/)?(postgres|mariadb)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
@@ -68,9 +69,14 @@ def server_in(image: str) -> Server:
     return _SERVERS.get(repository(image).rpartition("/")[2], "")
 
 
+def is_database_server(image: str) -> bool:
+    """Whether an image is known to have a database server. A cache such as Redis is none."""
+    return bool(server_in(image) or _OTHER_DATABASES.fullmatch(repository(image).rpartition("/")[2]))
+
+
 def is_data_store(image: str) -> bool:
     """Whether an image is known to have a database or a cache such as Redis."""
-    return bool(server_in(image) or _OTHER_STORES.fullmatch(repository(image).rpartition("/")[2]))
+    return is_database_server(image) or bool(_CACHES.fullmatch(repository(image).rpartition("/")[2]))
 
 
 def has_own_layout(image: str) -> bool:

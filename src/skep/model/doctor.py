@@ -134,6 +134,34 @@ class AnonymousMount:
     is_written: bool = False
 
 
+@dataclass(frozen=True, slots=True)
+class DatabaseFile:
+    """A file of a database that a container has written outside its named volumes and bind mounts.
+
+    path: its place in the container.
+    root: the path of its anonymous volume, or `/` in the container's own layer.
+    own_folder: the outermost folder around it, up to `root`, that has no file of the image. Empty beside such files.
+    """
+
+    path: str
+    root: str = "/"
+    own_folder: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerFiles:
+    """The files of a container that would be deleted with it.
+
+    is_layer_read: a job has searched its own layer for databases. An engine's listing gives only the `mounts`.
+    copies: the volumes into which a rescue has copied its databases. It is paused, and has not written since.
+    """
+
+    mounts: tuple[AnonymousMount, ...] = ()
+    databases: tuple[DatabaseFile, ...] = ()
+    is_layer_read: bool = False
+    copies: frozenset[str] = frozenset()
+
+
 class Ipvs(StrEnum):
     """Whether a kernel has the load balancer behind virtual IPs and the routing mesh."""
 

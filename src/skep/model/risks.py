@@ -56,6 +56,10 @@ class RiskKind(Enum):
     ANONYMOUS_FILES = auto()
     """A service has other such files: they are probably a cache, or the deploy keeps their container."""
     ANONYMOUS_FILES_UNCHECKED = auto()
+    GUARDED_DATABASE_LOST = auto()
+    """A service with `unsaved: block` loses a database that is in none of its volumes."""
+    DATABASE_LOST = auto()
+    """Any other service loses such a database."""
     COMPOSE_RULES = auto()
     """`x-skep.compose` is added to running services, or removed."""
     FAILED_IMAGE = auto()

@@ -25,6 +25,7 @@ class StackBackupAges:
     """The data that a stack would lose with its hosts: the writes since its `dump` and `files` were saved.
 
     Each is null if no such volume has a backup. The `unsaved` volumes and paths have none, and would be lost.
+    A database outside all volumes is among them as `SERVICE:PATH`.
     """
 
     stack: str

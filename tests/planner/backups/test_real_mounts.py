@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import AnonymousMount
+from skep.model.doctor import AnonymousMount, ContainerFiles
 from skep.model.json import JsonObject
 from skep.model.spec import Mount
-from skep.planner.volumes.real_mounts import LiveContainer, mount_report
+from skep.planner.volumes.live_containers import LiveContainer
+from skep.planner.volumes.real_mounts import mount_report
 from tests.planner.backups.swarms import NODE, service
 
 WRITTEN = AnonymousMount("f" * 64, "/lib/pg/data", is_written=True)
@@ -34,5 +35,6 @@ def test_only_a_service_with_data_is_kept_running(mounts: list[Mount], covered: 
         for mount in mounts
     ]
     db = replace(service("db"), spec={"TaskTemplate": {"ContainerSpec": {"Mounts": sent}}})
-    report = mount_report([LiveContainer("c", db, NODE, mounts)], {"c": [WRITTEN, AnonymousMount("e", "/unused")]}, {})
+    found = ContainerFiles((WRITTEN, AnonymousMount("e", "/unused")))
+    report = mount_report([LiveContainer("c", db, NODE, mounts)], {"c": found}, {})
     assert ([files.covered for files in report.files], bool(report.refusals)) == (covered, is_refused)

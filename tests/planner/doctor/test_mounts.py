@@ -1,16 +1,19 @@
-"""The script that looks into anonymous volumes, run by busybox on a folder that is laid out like Docker's."""
+"""The script that looks into anonymous volumes and layers, run by busybox on a folder laid out like Docker's."""
 
 import json
 import os
+import shlex
+import sqlite3
 import subprocess
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from skep.model.doctor import AnonymousMount
+from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile
 from skep.model.logs import LogLine
-from skep.planner.doctor.mounts import MOUNTS_SCRIPT, anonymous_mounts
+from skep.planner.doctor.mounts import MOUNTS_SCRIPT, container_files
 from skep.planner.doctor.requests import FIND_DATA
 
 VOLUME = "ab" * 32
@@ -30,12 +33,19 @@ def container(data: Path, path: str = "/data", age_s: float = 0.0, **more: objec
     return files
 
 
-def look(data: Path) -> dict[str, list[AnonymousMount]] | None:
-    command = ["busybox", "sh", "-c", MOUNTS_SCRIPT.replace(FIND_DATA, "data=."), "doctor", "elsewhere", "c1"]
+def read(data: Path) -> dict[str, ContainerFiles]:
+    script = MOUNTS_SCRIPT.replace(FIND_DATA, "data=.").replace("/proc/self/mountinfo", "mountinfo")
+    command = ["busybox", "sh", "-c", script.replace("layer=/host", "layer="), "doctor", "elsewhere", "c1"]
     printed = subprocess.run(command, cwd=data, capture_output=True, text=True, check=True).stdout
     log = [LogLine(0, False, text) for text in printed.splitlines()]
-    assert "hunter2" not in printed and anonymous_mounts(log[:-1]) is None
-    return anonymous_mounts(log)
+    assert "hunter2" not in printed and container_files(log[:-1]) is None
+    found = container_files(log)
+    assert found is not None
+    return found
+
+
+def look(data: Path) -> dict[str, list[AnonymousMount]]:
+    return {id: list(files.mounts) for id, files in read(data).items()}
 
 
 @pytest.mark.parametrize(
@@ -64,3 +74,83 @@ def test_an_unknown_format_or_a_missing_folder_is_not_taken_for_empty(tmp_path: 
     container(tmp_path / "format", New=1)
     container(tmp_path / "folder").rmdir()
     assert look(tmp_path / "format") == look(tmp_path / "folder") == {}
+
+
+def layer(data: Path, command: str, store: str = "overlay2") -> None:
+    """Give the container a layer in which it has run the command. `$DB` is an SQLite file, and `/app` has code."""
+    with closing(sqlite3.connect(data / "sample")) as database:
+        database.execute("CREATE TABLE notes (id)")
+    written, whole = data / "overlay2/m1/diff", data / "overlay2/m1/merged"
+    if store == "overlay2":
+        (data / "image/overlay2/layerdb/mounts/c1").mkdir(parents=True)
+        (data / "image/overlay2/layerdb/mounts/c1/mount-id").write_text("m1")
+    else:
+        written, whole = data / "snapshots/7/fs", data / "root fs/overlayfs/c1"
+        upper = written if store == "containerd" else "/behind/a/link"
+        point = str(whole).replace(" ", "\\040")
+        (data / "mountinfo").write_text(f"1 2 0:3 / {point} rw - overlay overlay rw,upperdir={upper},workdir=/w\n")
+    (written / "app").mkdir(parents=True)
+    (whole / "app").mkdir(parents=True)
+    merge = f"cp -a . {shlex.quote(str(whole))}; touch -d 2020-01-01 {shlex.quote(str(whole))}/app/main.py"
+    subprocess.run(["sh", "-ec", f"{command}; {merge}"], cwd=written, env={"DB": data / "sample"}, check=True)
+
+
+BESIDE_CODE = DatabaseFile("/app/db.sqlite3")
+OLD = "touch -d 2020-01-01"
+LAYERS = {
+    "beside the code": ("cp $DB app/db.sqlite3", [BESIDE_CODE]),
+    "in a hidden folder": ("mkdir -p app/.a/b; cp $DB app/.a/b/x.db", [DatabaseFile("/app/.a/b/x.db", "/", "/app/.a")]),
+    "with an odd name": ("cp $DB 'app/a  \\\\*.sqlite'", [DatabaseFile("/app/a  \\\\*.sqlite")]),
+    "only copied up": (f"cp $DB app/db.sqlite3; {OLD} app/db.sqlite3", []),
+    "written in its -wal": (f"cp $DB app/db.sqlite3; {OLD} app/db.sqlite3; echo >app/db.sqlite3-wal", [BESIDE_CODE]),
+    "named once": ("cp $DB app/db.sqlite3; echo >app/db.sqlite3-wal", [BESIDE_CODE]),
+    "with an empty -wal": (f"cp $DB app/db.sqlite3; {OLD} app/db.sqlite3; touch app/db.sqlite3-wal", []),
+    "without the header": ("echo text >app/thumbs.db; mkfifo app/pipe.db; echo >app/pipe.db-wal", []),
+    "Celery's schedule": ("cp $DB app/celerybeat-schedule; echo >app/celerybeat-schedule-wal", []),
+    "Chromium's profile": ("mkdir -p p/Default; touch 'p/Local State'; cp $DB p/Default/history.db", []),
+    "PostgreSQL": (
+        "mkdir -p pg/global; echo >pg/global/pg_control",
+        [DatabaseFile("/pg/global/pg_control", "/", "/pg")],
+    ),
+}
+
+
+@pytest.mark.parametrize(("command", "databases"), LAYERS.values(), ids=LAYERS)
+def test_a_layer_is_searched_for_written_databases(tmp_path: Path, command: str, databases: list[DatabaseFile]) -> None:
+    container(tmp_path, age_s=3)
+    layer(tmp_path, command)
+    os.utime(tmp_path / "containers/c1/hostname", (int(time.time()) - 3,) * 2)
+    found = read(tmp_path)["c1"]
+    assert (list(found.databases), found.is_layer_read) == (databases, True)
+
+
+@pytest.mark.parametrize("store", ["containerd", "containerd behind a link"])
+def test_the_list_of_mounts_leads_to_a_layer_of_containerd(tmp_path: Path, store: str) -> None:
+    container(tmp_path, age_s=3)
+    layer(tmp_path, "cp $DB app/db.sqlite3", store)
+    assert read(tmp_path)["c1"].databases == (BESIDE_CODE,)
+
+
+def test_a_missing_layer_is_not_taken_for_empty(tmp_path: Path) -> None:
+    container(tmp_path)
+    assert not read(tmp_path)["c1"].is_layer_read
+
+
+def test_an_anonymous_volume_is_searched_too(tmp_path: Path) -> None:
+    files = container(tmp_path, age_s=60)
+    layer(tmp_path, f"cp $DB {files}/notes.db")
+    assert read(tmp_path)["c1"].databases == (DatabaseFile("/data/notes.db", "/data", "/data"),)
+
+
+@pytest.mark.parametrize(
+    ("is_paused", "marked", "copies"),
+    [(True, "2099-01-01", {"new"}), (False, "2099-01-01", set()), (True, "2020-01-01", set())],
+    ids=["halted", "running again", "written since"],
+)
+def test_a_copy_counts_only_if_nothing_can_be_newer(tmp_path: Path, is_paused: bool, marked: str, copies: set) -> None:
+    container(tmp_path, age_s=60)
+    config = tmp_path / "containers/c1/config.v2.json"
+    config.write_text(f'{{"State":{{"Paused":{json.dumps(is_paused)}}},{config.read_text()[1:]}')
+    (tmp_path / "volumes/new/_data").mkdir(parents=True)
+    layer(tmp_path, f"cp $DB app/db.sqlite3; touch -d {marked} {tmp_path}/volumes/new/_data/.rescued-c1")
+    assert read(tmp_path)["c1"].copies == copies

@@ -127,3 +127,66 @@ async def test_a_covered_volume_is_one_problem_from_its_first_file_to_its_mount(
     assert "VolumeCovered" not in await shop.problems(80)
     told = [event.reason for event in shop.core.event_log.since(0) if "anonymous" in event.message]
     assert told == ["NeedsYou", "Resolved"]
+
+
+async def watch_notes(shop: Shop, **options: str) -> None:
+    """Deploy a service without a volume, on a site that watches its containers."""
+    shop.sim.disk_check_s = 600
+    shop.swarm.leader.host.images[HELPER_IMAGE] = "sha256:3"
+    shop.file["services"] = {"notes": {"image": "web:1", "x-skep": options}}
+    await shop.restart()
+    await shop.send()
+    await shop.sim.converged(100)
+
+
+@with_overview
+async def test_a_database_in_a_layer_is_one_problem_across_releases_until_its_rescue(shop):
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    await watch_notes(shop)
+    assert "shop_notes loses the database /app/db.sqlite3" in (await shop.problems(90))["UnsavedDatabase"].cause
+    assert [ages.unsaved for ages in await shop.core.backup_ages.all()] == [("shop_notes:/app/db.sqlite3",)]
+    shop.file["services"]["notes"]["environment"] = {"RELEASE": "2"}
+    await shop.send()
+    await shop.problems(120)
+    await shop.restart()
+    assert "UnsavedDatabase" in await shop.problems(80)
+    shop.file["services"]["notes"]["volumes"] = ["notes-database:/database"]
+    shop.file["volumes"]["notes-database"] = {}
+    await shop.send()
+    assert "UnsavedDatabase" not in await shop.problems(80)
+    told = [event.reason for event in shop.core.event_log.since(0) if "db.sqlite3" in event.message]
+    assert told == ["NeedsYou", "Resolved"]
+
+
+@pytest.mark.slow
+@with_overview
+async def test_a_database_that_appears_later_is_found_by_ever_rarer_jobs(shop):
+    await watch_notes(shop)
+    assert await shop.problems(2 * 3600) == {}
+    logs = shop.sim.world.probes.logs.values()
+    assert 7 <= sum(log[-1].text == "end" for _, log in logs) <= 10
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    assert "UnsavedDatabase" in await shop.problems(3700)
+
+
+@with_overview
+async def test_a_service_can_opt_out_of_the_watch(shop):
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    await watch_notes(shop, unsaved="ignore")
+    assert await shop.problems(200) == {}
+
+
+@with_shop
+async def test_skep_does_not_stop_a_service_with_a_guarded_database(shop):
+    shop.db["x-skep"] = {"unsaved": "block"}
+    source, target = await shop.open()
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    before = tasks(shop)
+    for command in (
+        lambda: shop.start(BACKUP),
+        lambda: shop.start(MOVE, node=target.id),
+        lambda: shop.core.nodes.drain(source.id, "", ANN),
+    ):
+        with pytest.raises(RefusedError, match=r"the database /app/db.sqlite3.*docker pause"):
+            await command()
+    assert tasks(shop) == before

@@ -185,7 +185,7 @@ class Lifecycle:
         return decision
 
     async def _with_files(self, verb: Verb, decision: _Decision) -> _Decision:
-        """Refuse to delete the data in a Swarm's anonymous volumes, which `docker stop` keeps. Name other files."""
+        """Refuse to delete the data outside a Swarm's named volumes, which `docker stop` keeps. Name other files."""
         if verb == "start" or not decision.changed:
             return decision
         report = await self._mounts.for_request(
@@ -193,9 +193,9 @@ class Lifecycle:
         )
         if report.refusals:
             raise RefusedError("\n".join(report.refusals))
-        notes = {str(Key(Kind.WORKLOAD, name)): report.of(name).notes for name in decision.changed}
+        found = {str(Key(Kind.WORKLOAD, name)): report.of(name).remarks for name in decision.changed}
         return replace(
-            decision, plans=[replace(p, remarks=(*as_notes(notes.get(p.key, ())), *p.remarks)) for p in decision.plans]
+            decision, plans=[replace(p, remarks=(*found.get(p.key, ()), *p.remarks)) for p in decision.plans]
         )
 
     async def _targets(self, document: SpecDocument, services: Sequence[str]) -> list[_Target]:

@@ -9,7 +9,7 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.node_facts.mounts import RealMounts
+from skep.controller.node_facts.mounts import RealMounts, every_layer
 from skep.controller.node_facts.session import ProbeSession, gather_findings
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
@@ -65,7 +65,7 @@ class Doctor:
         """
         await self._require_swarm(cluster)
         was_forming = await self.forming.is_forming(cluster)
-        mounts = await self.mounts.look(cluster)
+        mounts = await self.mounts.look(cluster, searched=every_layer)
         async with self.facts.session(cluster) as session:
             nodes = session.nodes
             data, usage = await self._read(cluster)

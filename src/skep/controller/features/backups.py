@@ -82,7 +82,7 @@ class BackupFeature(Feature):
         self._upkeep = self._build_upkeep(core)
         self.has_upkeep_turn = self._upkeep.has_turn
         self._copies = CopyWatch(core.pins, world.clusters, clock)
-        self._mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
+        self.mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     def _build_problems(self, core: Core) -> BackupProblems:
         return BackupProblems(
@@ -136,4 +136,4 @@ class BackupFeature(Feature):
         supervisor.repeat("backup problems", self._problems.step, self._problems.alarm)
         self._upkeep.start()
         supervisor.repeat("old copies", self._copies.step, self._copies.alarm)
-        supervisor.repeat("mounts", self._mounts.step, self._mounts.alarm)
+        supervisor.repeat("mounts", self.mounts.step, self.mounts.alarm)

@@ -159,7 +159,7 @@ class Core(Feature):
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock)
-        self.mounts = RealMounts(self.node_facts, self.pins, self.node_engines.if_known)
+        self.mounts = RealMounts(self.node_facts, self.pins, catalog, self.node_engines.if_known)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:
         catalog = self.catalog

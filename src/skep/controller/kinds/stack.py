@@ -132,12 +132,12 @@ class StackKind(KindHandler):
             surveyor.objects,
             surveyor.controller,
         )
-        check_rollback = self.requests.check_rollback
         workloads = WorkloadAccess(
             status.views_of,
             status.spec_changed,
             self._logs.keep_last_failure,
-            check_rollback,
+            self.requests.check_rollback,
+            self.requests.rollback_obstacle,
             self._undone_jobs.records.of,
             lambda key: tasks_of(parts.observations.seen(key)),
             self._undone_jobs,

@@ -42,7 +42,8 @@ from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, p
 from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, move_effects, transfer_effect
 from skep.planner.render.constraints import is_open
-from skep.planner.volumes.real_mounts import MountReport, live_containers, with_files
+from skep.planner.volumes.live_containers import live_containers
+from skep.planner.volumes.real_mounts import MountReport, with_files
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store
 from skep.system.logs import log
@@ -180,8 +181,8 @@ class DrainQueue:
         """
         pins = (await self._pins.stored(cluster)).values()
         remote = {pin.volume for pin in pins if pin.exempt == "remote"}
-        specs = await self._pins.declared(cluster)
-        scheduled = {spec.name for spec in specs if spec.schedule}
+        specs = await self._pins.workloads(cluster)
+        scheduled = {spec.name for spec in specs if spec.schedule and spec.mounts}
 
         def is_shared(volume: str) -> bool:
             return cluster in self._pins.shared or volume in remote

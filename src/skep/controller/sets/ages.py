@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.sets import StackTransferRecords
@@ -14,7 +15,7 @@ from skep.model.spec import Kind, WorkloadSpec
 from skep.model.volume_views import StackBackupAges
 from skep.model.volumes import Pin
 from skep.planner.backups.members import members_of
-from skep.planner.sets.ages import backup_ages, saved_times_s
+from skep.planner.sets.ages import backup_ages, saved_times_s, with_unsaved_databases
 from skep.planner.sets.gaps import data_on_nodes
 from skep.ports import Clock
 from skep.store.documents import spec_of
@@ -29,6 +30,7 @@ class BackupAgeReader:
     pins: Pins
     stacks: StackTransferRecords
     observations: Observations
+    mounts: MountWatch
     clock: Clock
 
     async def all(self) -> tuple[StackBackupAges, ...]:
@@ -40,7 +42,7 @@ class BackupAgeReader:
         found: list[StackBackupAges] = []
         for cluster, specs in by_cluster.items():
             found += self._of_cluster(cluster, specs, await self._pins_of(cluster))
-        return tuple(sorted(found, key=lambda ages: ages.stack))
+        return tuple(with_unsaved_databases(found, self.mounts.databases))
 
     async def _workloads_with_mounts(self) -> Mapping[str, Sequence[WorkloadSpec]]:
         """These workloads by their cluster. Empty if there is no stack."""

@@ -164,6 +164,6 @@ class StackChanges:
         foreign = (name for name in services if name in taken_over or not survey.own_workload(name))
         losses = [f"another tool has deployed {name}" for name in foreign]
         report = await self.mounts.look(survey.cluster.name, services)
-        losses += (f"{files.service} would lose the files in {files.place}" for files in report.files)
+        losses += (f"{files.service} would lose {files.subject}" for files in report.files)
         losses += (f"skep could not look into anonymous volumes: {why.message}" for why in report.unseen.values())
         return [*dict.fromkeys(losses)]

@@ -39,7 +39,7 @@ from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepEr
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
 from skep.model.sets import StackTransferRecord
-from skep.model.spec import Key, WorkloadSpec
+from skep.model.spec import Key, StackSpec, WorkloadSpec
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.views import KeyView
 from skep.planner.sets.undone_jobs import undone_note
@@ -90,6 +90,7 @@ class WorkloadAccess:
     changed: wakes a workload after a write.
     keep_last_failure: saves the output of its failed container, before a rollback removes it.
     check_rollback: the faults of a stack's stored rollback. Raises NotReadyError while its cluster is unreachable.
+    rollback_obstacle: why skep must not start the rollback to a spec by itself, or "". It raises likewise.
     transfers: the backups and restores of a stack, by its name.
     tasks: those of a Swarm service, as last observed.
     """
@@ -98,6 +99,7 @@ class WorkloadAccess:
     changed: Callable[[Key], None]
     keep_last_failure: Callable[[str], Awaitable[None]]
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
+    rollback_obstacle: Callable[[SpecDocument, StackSpec, Deploy], Awaitable[str]]
     transfers: Callable[[str], StackTransferRecord]
     tasks: Callable[[Key], Sequence[Task]]
     undone_jobs: UndoneJobs
@@ -553,7 +555,7 @@ class StackReconciler:
         return await self._catalog.set_deploy(document, deploy, self._records.term)
 
     async def _roll_back(self, document: SpecDocument, facts: StackFacts, failure: str) -> bool:
-        """Return to the last good release, if that is asked for and possible."""
+        """Return to the last good release, if that is asked for and possible. Returns whether it stored anything."""
         spec = stack_of(document.spec)
         target = next(iter(good_releases(document)), None)
         failed = current_deploy(document)
@@ -565,6 +567,9 @@ class StackReconciler:
         if not differs(target, document, await self._images(document)):
             return False
         earlier, deploy = restored(document, target, await self.owned.of(spec.name))
+        if obstacle := await self._workloads.rollback_obstacle(document, earlier, deploy):
+            await self._catalog.set_deploy(document, replace(failed, cannot_undo=obstacle), self._records.term)
+            return True
         added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}
         await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
         author = Author(AUTHOR, self._clock.wall_s(), UNDONE(generation=document.generation, why=failure))

@@ -194,7 +194,8 @@ class StackRequests:
         spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         missing = await self.services.images.builds.faults(spec)
-        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey), *missing]:
+        losses = await self.risks.judge_rollback(survey)
+        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey), *missing, *losses.faults]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
@@ -203,7 +204,7 @@ class StackRequests:
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
         if spec.contents.backup != stack_of(target.spec).contents.backup:
             notes += (f"stack {spec.name} {KEEPS_POLICY}",)
-        remarks = (*as_notes(notes), *(await self.risks.judge_specs(survey, PLAIN)).remarks)
+        remarks = (*as_notes(notes), *(await self.risks.judge_specs(survey, PLAIN)).remarks, *losses.remarks)
         return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: remarks}), outside)
 
     async def check_rollback(self, document: SpecDocument) -> str:
@@ -215,8 +216,19 @@ class StackRequests:
         survey = replace(await self.survey(spec, [spec]), rollback=current_deploy(document))
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
-        faults = () if is_automatic(document) else stack_faults(survey, adopt=False)
+        faults: list[Fault] = []
+        if not is_automatic(document):  # that has passed `rollback_obstacle`
+            faults += (*stack_faults(survey, adopt=False), *(await self.risks.judge_rollback(survey)).faults)
         return "; ".join(map(str, [*faults, *await self._data_faults(survey)]))
+
+    async def rollback_obstacle(self, document: SpecDocument, spec: StackSpec, deploy: Deploy) -> str:
+        """Why skep must not start this rollback by itself, or "": it would cost a guarded database."""
+        if all(service.options.unsaved != "block" for service in stack_of(document.spec).contents.services):
+            return ""
+        survey = replace(await self.survey(spec, [spec]), rollback=deploy)
+        if survey.unreachable:
+            raise NotReadyError(survey.unreachable)
+        return (await self.risks.judge_rollback(survey)).obstacle
 
     async def admit_retry(self, spec: StackSpec, rollback: Deploy | None) -> None:
         """Raise RefusedError if repeating the newest deploy would harm data."""
@@ -267,6 +279,9 @@ class StackRequests:
 
         Admission is repeated under the lock, because another deploy may have come since the stack was `admitted`.
         """
+        last = await self.risks.judge_again(admitted, options)
+        if last.blocks:
+            raise InvalidError(last.blocks)
         cluster = await self.surveyor.locate(spec, request)
         async with self.objects.lock(cluster):
             if if_generation is not None:
@@ -310,7 +325,8 @@ class StackRequests:
                     generation = (await store(survey.spec, deploy, outside, delivery)).generation
             if delivery and plan.change == "unchanged":
                 await self.catalog.change_delivery(spec.key, lambda _: delivery)
-        return ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
+        change = ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
+        return with_notes(change, {spec.key: last.remarks})
 
     async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:
         """Keep the request's registry logins for the reconciler.

@@ -6,7 +6,7 @@ from functools import partial
 
 from skep.controller.admission.data_risks import DataRisks
 from skep.controller.admission.database_versions import DatabaseChange
-from skep.controller.node_facts.mounts import may_have_data
+from skep.controller.node_facts.mounts import may_have_data, no_container
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.failed_images import failed_image_risks
 from skep.controller.stacks.preview import ServicePreview
@@ -15,13 +15,15 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.doctor import AnonymousMount
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.views import ApplyOptions
+from skep.model.views import PLAIN, ApplyOptions
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
+from skep.planner.releases.rollback_losses import RollbackLosses, rollback_losses
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
-from skep.planner.volumes.real_mounts import LiveContainer, file_risks
+from skep.planner.volumes.live_containers import LiveContainer, unsaved_of
+from skep.planner.volumes.real_mounts import MountReport, file_risks, removal_risks
 from skep.planner.volumes.swaps import (
     folder_volumes,
     moves_into,
@@ -45,6 +47,35 @@ class StackRisks:
         """Judge all risks of an admitted stack."""
         risks = [*await self._of_specs(survey, options), *await self._of_containers(survey, options)]
         return judge_risks(survey.spec.name, risks, _acceptance(survey, options))
+
+    async def judge_again(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
+        """Judge the guarded databases right before the deploy is stored. One may have appeared during its build.
+
+        The remarks name only the services that could not be checked, since `judge` has given the others.
+        """
+        is_guarded = any(unsaved_of(spec) == "block" for spec in (*survey.workloads, *survey.deployed()))
+        risks = await self._of_containers(survey, options, is_last=True) if is_guarded else []
+        acceptance = _acceptance(survey, options)
+        unchecked = (risk for risk in risks if risk.kind is RiskKind.ANONYMOUS_FILES_UNCHECKED)
+        remarks = judge_risks(survey.spec.name, unchecked, acceptance).remarks
+        return Judgement(remarks, judge_risks(survey.spec.name, risks, acceptance).blocks)
+
+    async def judge_rollback(self, survey: StackSurvey) -> RollbackLosses:
+        """Find the databases that a rollback would delete, or leave without their volume.
+
+        A rollback is urgent, so this looks only at the services that it ends, and waits only for guarded ones.
+        """
+        mounts = self.data.mounts
+        deployed = survey.deployed()
+        report = MountReport()
+        if survey.manager and (mounts.has_found_files or any(unsaved_of(spec) == "block" for spec in deployed)):
+            ended = {*await self._replaced(survey, PLAIN), *survey.pruned()}
+
+            def is_searched(container: LiveContainer) -> bool:
+                return container.unsaved == "block" and mounts.is_stale(container)
+
+            report = await mounts.for_request(survey.cluster.name, ended, wanted=no_container, searched=is_searched)
+        return rollback_losses(report, deployed, survey.workloads, survey.site)
 
     async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
         """Judge the risks that need no look into containers. This suits a stack with errors, and an urgent rollback."""
@@ -119,31 +150,49 @@ class StackRisks:
         moves = moves_into(swaps.get(RiskKind.VOLUME_REPLACED, VolumeSwap()), survey.spec.name, folder.invalid)
         return [possible_move_risk(moves)] if moves.added else []
 
-    async def _of_containers(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
-        """The risks of files in anonymous volumes.
+    async def _of_containers(self, survey: StackSurvey, options: ApplyOptions, *, is_last: bool = False) -> list[Risk]:
+        """The risks of files in anonymous volumes, and of databases in the containers' layers.
 
-        A look may need a job. So a user waits only for the services that may change, and only for a limited time.
+        A look may need a job. So a user waits only for the services that may change, and only for a limited time. The
+        layers of guarded services are searched in the background, and only the check that `is_last` waits for that.
         """
         mounts = self.data.mounts
         changed = {*_changed_services(survey)}
+        pruned = survey.pruned()
         is_push = options.road_of(survey.spec.name) is Road.PUSH
-        is_thorough = is_push or options.resolve or mounts.has_found_files
-        names = {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services} | changed
+        may_move = is_push or options.resolve
+        guarded = {spec.name for spec in survey.workloads if unsaved_of(spec) == "block"}
+        guarded = guarded if may_move or survey.spec.resolve_image == "always" else guarded & changed
+        guarded |= {spec.name for spec in survey.deployed() if unsaved_of(spec) == "block" and spec.name in pruned}
+        is_thorough = may_move or mounts.has_found_files
+        names = {*changed, *guarded, *(pruned if mounts.has_found_files else ())}
+        names |= {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services}
         look = mounts.look if is_push else mounts.for_request
 
         def is_wanted(container: LiveContainer, known: Sequence[AnonymousMount] | None) -> bool:
+            if is_last or container.service.name in pruned:
+                return False
             return may_have_data(container, known) if container.service.name in changed else container.has_data
 
-        report = await look(survey.cluster.name, names, wanted=is_wanted)
-        has_files = any(files.container.has_data for files in report.files)
+        def is_searched(container: LiveContainer) -> bool:
+            if is_last:
+                return container.service.name in guarded and mounts.is_stale(container)
+            return mounts.has_database(container)
+
+        report = await look(survey.cluster.name, names, wanted=is_wanted, searched=is_searched)
+        if not is_last:
+            mounts.hurry(container for container in report.containers if container.service.name in guarded)
+        has_files = report.databases or any(files.is_guarded for files in report.files)
         replaced = await self._replaced(survey, options) if has_files else set()
         affected = (spec for spec in survey.workloads if spec.name in changed | replaced)
-        return [risk for spec in affected for risk in file_risks(report, spec, is_replaced=spec.name in replaced)]
+        risks = [risk for spec in affected for risk in file_risks(report, spec, is_replaced=spec.name in replaced)]
+        return [*risks, *(risk for name in pruned for risk in removal_risks(report, name))]
 
     async def _replaced(self, survey: StackSurvey, options: ApplyOptions) -> set[str]:
         """The services that lose a container in the deploy."""
         preview = replace(self.services, images=replace(self.services.images, options=options, failed={}))
-        plans = await preview.plan(survey, resolve=options.resolve or survey.spec.resolve_image == "always")
+        resolve = not survey.rollback and (options.resolve or survey.spec.resolve_image == "always")
+        plans = await preview.plan(survey, resolve=resolve)
         counts = {spec.name: spec.count for spec in survey.workloads if spec.mode == "replicated"}
         return {plan.name for plan in plans if plan.restarts or counts.get(plan.name, plan.replicas) < plan.replicas}
 

@@ -78,6 +78,7 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
     images = {name: image for name, image in images.items() if name not in kept}
     contents = replace(spec.contents, services=with_kept_services(services, kept))
     contents = with_objects(contents, contents_of(document.history))
+    contents = _with_current_guards(contents, stack_of(document.spec).contents)
     spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
     note = data_note(spec.name, spec.contents.backup, document.history, target.generation)
     jobs = _kept_jobs(document, running)
@@ -152,6 +153,16 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
             f"first run `skep job run {prefix}{job} --wait` if you have restored older data by hand: "
             f"the job {job} does not run again, because the rollback has kept it and it is unchanged"
         )
+
+
+def _with_current_guards(contents: StackContents, current: StackContents) -> StackContents:
+    """Give the restored services their newest `unsaved`, so that a rollback does not lift the guard of a database."""
+    newest = {service.name: service.options.unsaved for service in current.services}
+    services = (
+        replace(service, options=replace(service.options, unsaved=newest.get(service.name, service.options.unsaved)))
+        for service in contents.services
+    )
+    return replace(contents, services=tuple(services))
 
 
 def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Mapping[str, SpecDocument]) -> StackSpec:

@@ -3,12 +3,14 @@
 An age never flatters. It counts from the start of a backup, and the oldest of several volumes decides.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 
 from skep.model.sets import StackTransferRecord
 from skep.model.volume_views import BackupAge, StackBackupAges
 from skep.planner.backups.clocks import age_s
 from skep.planner.backups.members import Exclusion, Membership
+from skep.planner.volumes.real_mounts import UnsavedDatabases
 
 _NEVER_SAVED = (Exclusion.BIND, Exclusion.DRIVER, Exclusion.SCATTERED, Exclusion.TEMPLATE)
 
@@ -47,6 +49,19 @@ def backup_ages(
         files=_oldest([time_s for volume, time_s in times_s.items() if volume not in dumped], now_s),
         unsaved=tuple(sorted({*members, *singles, *others}.difference(times_s))),
     )
+
+
+def with_unsaved_databases(
+    ages: Iterable[StackBackupAges], databases: Iterable[UnsavedDatabases]
+) -> list[StackBackupAges]:
+    """The ages in the order of their stacks, with each database outside a volume among the data that has no backup."""
+    by_stack = {of_stack.stack: of_stack for of_stack in ages}
+    for found in databases:
+        if stack := found.container.stack:
+            known = by_stack.get(stack, StackBackupAges(stack))
+            places = (f"{found.service}:{path}" for path in found.paths)
+            by_stack[stack] = replace(known, unsaved=tuple(sorted({*known.unsaved, *places})))
+    return [by_stack[stack] for stack in sorted(by_stack)]
 
 
 def _oldest(times_s: Sequence[float], now_s: float) -> BackupAge | None:

@@ -31,6 +31,8 @@ _TABLE: Mapping[RiskKind, tuple[Severity, Severity, Severity, Severity]] = {
     RiskKind.ANONYMOUS_FILES_LOST:      (_BLOCK, _BLOCK, _WARN, _WARN),
     RiskKind.ANONYMOUS_FILES:           (_NOTE,  _NOTE,  _NOTE, _NOTE),
     RiskKind.ANONYMOUS_FILES_UNCHECKED: (_WARN,  _WARN,  _NOTE, _NOTE),
+    RiskKind.GUARDED_DATABASE_LOST:     (_BLOCK, _BLOCK, _WARN, _WARN),
+    RiskKind.DATABASE_LOST:             (_WARN,  _WARN,  _WARN, _WARN),
     RiskKind.COMPOSE_RULES:             (_WARN,  _BLOCK, _WARN, _WARN),
     RiskKind.FAILED_IMAGE:              (_WARN,  _WARN,  _WARN, _WARN),
     RiskKind.OUTDATED_FAILED_BUILD:     (_BLOCK, _BLOCK, _WARN, _WARN),

@@ -1,94 +1,29 @@
-"""Finds the files that running containers keep in anonymous volumes, which Swarm deletes with their tasks.
+"""Judges the files that running containers keep in anonymous volumes or in their own layers.
 
-No spec shows an image's `VOLUME`. `controller/node_facts/mounts.py` reads what the containers really mount.
+Swarm deletes both with a task. No spec shows an image's `VOLUME`, or where a program writes, so
+`controller/node_facts/mounts.py` reads what the containers really have.
+
+Such files are *guarded* if skep refuses to delete them: those in an anonymous volume of a service that also writes a
+named one, and the databases of a service with `unsaved: block`. skep only names the others.
 """
 
 import posixpath
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 
-from skep.model.doctor import PROBE_LABEL, AnonymousMount, NoReport
-from skep.model.engine import Node, Service, is_job
-from skep.model.json import list_at, object_at
+from skep.model.doctor import ContainerFiles, NoReport
+from skep.model.engine import Node, is_global
 from skep.model.overview import Attention, ProblemView
-from skep.model.restic import HELPER_LABEL
+from skep.model.remarks import Remark
 from skep.model.risks import Risk, RiskKind
-from skep.model.runs import RUN_LABEL
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL
 from skep.model.views import DrainEffectView
-from skep.model.volumes import mount_of
-from skep.planner.render.anonymous_volumes import clean_path
-from skep.planner.volumes.sites import SwarmData
-
-
-@dataclass(frozen=True)
-class LiveContainer:
-    """The running container of a task. `declared` are the mounts of its workload, which say what is disposable."""
-
-    id: str
-    service: Service
-    node: Node
-    declared: Sequence[Mount] = ()
-
-    @cached_property
-    def _mounts(self) -> list[Mount]:
-        sent = list_at(self.service.spec, "TaskTemplate", "ContainerSpec", "Mounts")
-        mounts = (mount_of(object_at(mount)) for mount in sent)
-        return [replace(mount, disposable=is_disposable(self.declared, mount.target)) for mount in mounts]
-
-    @property
-    def has_data(self) -> bool:
-        """Whether it writes a named volume. The files of other services are likely to be a cache."""
-        return any(map(is_kept, self._mounts))
-
-    def at_stake(self, mounts: Iterable[AnonymousMount]) -> list[AnonymousMount]:
-        """The anonymous mounts whose files matter, and would be deleted with the container.
-
-        Docker keeps a volume that a spec mounts by its random name.
-        """
-        unnamed = (mount for mount in mounts if all(mount.volume != sent.source for sent in self._mounts))
-        return [mount for mount in unnamed if not is_disposable(self.declared, mount.path)]
-
-    def covered_by(self, path: str) -> str:
-        """The named volume that would have the files at this path, if no other volume were mounted there. Or ""."""
-        above = (mount for mount in self._mounts if path.startswith(f"{clean_path(mount.target)}/"))
-        nearest = max(above, key=lambda mount: len(clean_path(mount.target)), default=None)
-        return nearest.source if nearest and is_kept(nearest) else ""
-
-
-def is_kept(mount: Mount) -> bool:
-    """Whether it is a named volume that is written, and whose data must not be lost."""
-    return mount.type == "volume" and bool(mount.source) and not (mount.read_only or mount.disposable)
-
-
-def is_disposable(mounts: Iterable[Mount], path: str) -> bool:
-    """Whether one of the mounts declares that the files at this path may be lost."""
-    return any(mount.disposable and clean_path(mount.target) == clean_path(path) for mount in mounts)
-
-
-def _ends_by_itself(service: Service) -> bool:
-    return not {RUN_LABEL, PROBE_LABEL, HELPER_LABEL}.isdisjoint(service.labels) or is_job(service.spec)
-
-
-def live_containers(swarm: SwarmData, specs: Iterable[WorkloadSpec]) -> list[LiveContainer]:
-    """The containers of the Swarm's services, on the nodes that are up.
-
-    Runs and jobs are left out, since they end by themselves. A task is `starting` until it is healthy.
-    """
-    declared = {spec.name: spec.mounts for spec in specs}
-    nodes = {node.id: node for node in swarm.nodes if node.state != "down"}
-    services = {service.id: service for service in swarm.services if not _ends_by_itself(service)}
-    tasks = (task for task in swarm.tasks if task.desired_state == "running" and task.state in ("starting", "running"))
-    found = [
-        LiveContainer(task.container_id, service, nodes[task.node_id], declared.get(service.name, ()))
-        for task in tasks
-        if task.container_id and task.node_id in nodes and (service := services.get(task.service_id))
-    ]
-    return sorted(found, key=lambda container: (container.service.name, container.node.name, container.id))
+from skep.planner.explain.object_problems import listing
+from skep.planner.volumes.live_containers import LiveContainer, is_disposable, is_kept, unsaved_of
+from skep.planner.volumes.rescues import last_steps, rescue_steps, to_give_up
+from skep.planner.volumes.unsaved_databases import DatabaseFolder, database_folders
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,20 +43,29 @@ class UnsavedFiles:
         return self.container.covered_by(self.path)
 
     @property
+    def is_guarded(self) -> bool:
+        return self.container.has_data
+
+    @property
     def place(self) -> str:
         """The path as messages name it, such as `/data, which is an anonymous volume`."""
         outside = f" and no part of volume {self.covered}" if self.covered else ""
         return f"{self.path}, which is an anonymous volume{outside}"
 
     @property
+    def subject(self) -> str:
+        """The files as messages name them."""
+        return f"the files in {self.place}"
+
+    @property
     def cause(self) -> str:
-        return f"each new container of {self.service} loses the files in {self.place}"
+        return f"each new container of {self.service} loses {self.subject}"
 
     @property
     def remedy(self) -> str:
         """How to save the files, the mount to add, and how to declare them disposable."""
         container = self.container
-        stack = self.container.service.labels.get(NAMESPACE_LABEL)
+        stack = container.stack
         name = re.sub(r"[^a-zA-Z0-9_.-]+", "-", f"{self.service}-{posixpath.basename(self.path)}")
         copy = shlex.join(["docker", "cp", "-a", f"{container.id[:12]}:{self.path}", name])
         if stack:
@@ -137,7 +81,100 @@ class UnsavedFiles:
 
     @property
     def note(self) -> str:
-        return f"{self.cause}: {self.remedy}" if self.container.has_data else self.cause
+        return f"{self.cause}: {self.remedy}" if self.is_guarded else self.cause
+
+    @property
+    def refusal(self) -> str:
+        """Why skep must not stop the service."""
+        once = f"To give them up just once, run `skep workload scale {self.service} 0`"
+        return f"stopping {self.service} would delete {self.subject}: {self.remedy}. {once}"
+
+
+@dataclass(frozen=True, slots=True)
+class UnsavedDatabases:
+    """The databases that a container has written outside its volumes. One rescue takes all of them.
+
+    It has the properties of `UnsavedFiles`. `copies` are as in `ContainerFiles`.
+    """
+
+    container: LiveContainer
+    folders: Sequence[DatabaseFolder]
+    copies: Collection[str] = ()
+
+    @property
+    def service(self) -> str:
+        return self.container.service.name
+
+    @property
+    def paths(self) -> list[str]:
+        return [path for folder in self.folders for path in folder.databases]
+
+    @property
+    def covered(self) -> str:
+        volumes = (self.container.covered_by(folder.anonymous) for folder in self.folders if folder.anonymous)
+        return next(filter(None, volumes), "")
+
+    @property
+    def has_guarded_volume(self) -> bool:
+        """Whether one of them lies in an anonymous volume whose files are guarded, databases or not."""
+        return self.container.has_data and any(folder.anonymous for folder in self.folders)
+
+    @property
+    def is_guarded(self) -> bool:
+        return self.container.unsaved == "block" or self.has_guarded_volume
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether a rescue has halted the container, and has copied all of them."""
+        return all(folder.volume in self.copies for folder in self.folders)
+
+    def are_volumes_in(self, mounts: Sequence[Mount]) -> bool:
+        """Whether these mounts have all volumes of the rescue."""
+        return {folder.volume for folder in self.folders} <= {mount.source for mount in mounts if is_kept(mount)}
+
+    @property
+    def place(self) -> str:
+        verb = "is" if len(self.paths) == 1 else "are"
+        where = "an anonymous volume" if all(folder.anonymous for folder in self.folders) else "no named volume"
+        outside = f" and no part of volume {self.covered}" if self.covered else ""
+        return f"{listing(self.paths)}, which {verb} in {where}{outside}"
+
+    @property
+    def subject(self) -> str:
+        return f"the {'database' if len(self.paths) == 1 else 'databases'} {self.place}"
+
+    @property
+    def cause(self) -> str:
+        return f"each new container of {self.service} loses {self.subject}"
+
+    @property
+    def remedy(self) -> str:
+        """The steps of the rescue that remain, and how to declare that the databases may be lost."""
+        if self.is_copied:
+            steps = last_steps(self.container, self.folders)
+            return f"finish the rescue, which has halted the service and copied the data. {steps}"
+        steps = rescue_steps(self.container, self.folders)
+        return f"follow these steps. {steps}. If the data may be lost, {to_give_up(self.container, self.folders)}"
+
+    @property
+    def note(self) -> str:
+        return f"{self.cause}. To keep the data, {self.remedy}"
+
+    @property
+    def ways_out(self) -> str:
+        """The sentences of a refusal that say how to keep the data, and how to give it up."""
+        keep = f"To keep the data, {self.remedy}"
+        if is_global(self.container.service.spec):
+            return keep
+        return f"{keep}. To give it up just once, run `skep workload scale {self.service} 0`"
+
+    @property
+    def refusal(self) -> str:
+        return f"stopping {self.service} would delete {self.subject}. {self.ways_out}"
+
+
+Endangered = UnsavedFiles | UnsavedDatabases
+"""Files that would be deleted with their container."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,7 +186,7 @@ class MountReport:
     """
 
     containers: Sequence[LiveContainer] = ()
-    files: Sequence[UnsavedFiles] = ()
+    files: Sequence[Endangered] = ()
     unseen: Mapping[str, NoReport] = field(default_factory=dict)
     unlisted: Mapping[str, NoReport] = field(default_factory=dict)
 
@@ -165,87 +202,134 @@ class MountReport:
         return replace(self, containers=containers, files=[f for f in self.files if f.container.node.id in node_ids])
 
     @property
+    def databases(self) -> list[UnsavedDatabases]:
+        return [files for files in self.files if isinstance(files, UnsavedDatabases)]
+
+    @property
     def refusals(self) -> list[str]:
         """Why skep must not stop the services."""
-        return [
-            f"stopping {files.service} would delete the files in {files.place}: {files.remedy}. To give them up just "
-            f"once, run `skep workload scale {files.service} 0`"
-            for files in self.files
-            if files.container.has_data
-        ]
+        return [files.refusal for files in self.files if files.is_guarded]
 
     @property
     def warnings(self) -> list[str]:
-        """Name the services with data that skep could not look at."""
-        found = {**self.unlisted} | {
-            container.service.name: why
-            for container in self.containers
-            if container.has_data and (why := self.unseen.get(container.id))
-        }
-        return [
-            f"skep has not checked {name} for files in anonymous volumes: {why.message}" for name, why in found.items()
-        ]
+        """Name the services that skep could not look at, although they may have guarded files."""
+        found = {name: ("files in anonymous volumes", why) for name, why in self.unlisted.items()}
+        for container in self.containers:
+            why = self.unseen.get(container.id)
+            if why and container.unsaved == "block":
+                found[container.service.name] = ("databases outside its volumes", why)
+            elif why and container.has_data:
+                found[container.service.name] = ("files in anonymous volumes", why)
+        return [f"skep has not checked {name} for {sought}: {why.message}" for name, (sought, why) in found.items()]
 
     @property
     def cautions(self) -> list[str]:
         """The notes, without those that `refusals` has."""
-        return replace(self, files=[files for files in self.files if not files.container.has_data]).notes
+        return replace(self, files=[files for files in self.files if not files.is_guarded]).notes
+
+    @property
+    def remarks(self) -> list[Remark]:
+        """All findings and warnings, for the plan of a command that replaces the containers."""
+        found = (
+            Remark.warning(files.note) if isinstance(files, UnsavedDatabases) else Remark(files.note)
+            for files in self.files
+        )
+        return [*dict.fromkeys(found), *map(Remark, self.warnings)]
 
     @property
     def notes(self) -> list[str]:
-        """All findings and warnings, for the plan of a command that replaces the containers."""
-        return [*dict.fromkeys(files.note for files in self.files), *self.warnings]
+        """The texts of the `remarks`."""
+        return [remark.text for remark in self.remarks]
 
 
 def mount_report(
-    containers: Sequence[LiveContainer], known: Mapping[str, Sequence[AnonymousMount]], unseen: Mapping[str, NoReport]
+    containers: Sequence[LiveContainer], known: Mapping[str, ContainerFiles], unseen: Mapping[str, NoReport]
 ) -> MountReport:
-    """Judge the anonymous mounts that are `known`, by container ID.
+    """Judge the files that are `known`, by container ID.
 
     Files that an earlier look has found count until a later one finds none.
     """
-    files = [
-        UnsavedFiles(container, mount.path)
-        for container in containers
-        for mount in container.at_stake(known.get(container.id, ()))
-        if mount.is_written
-    ]
+    files = [found for one in containers if one.id in known for found in _endangered(one, known[one.id])]
     judged = {found.container.id for found in files}
     return MountReport(containers, files, {id: why for id, why in unseen.items() if id not in judged})
+
+
+def _endangered(container: LiveContainer, found: ContainerFiles) -> Iterator[Endangered]:
+    """The container's databases, and its other written anonymous volumes."""
+    folders = [] if container.unsaved == "ignore" else database_folders(container, found)
+    if folders:
+        yield UnsavedDatabases(container, folders, found.copies)
+    whole = {folder.path for folder in folders if not folder.is_beside_code}
+    for mount in container.at_stake(found.mounts):
+        if mount.is_written and mount.path not in whole:
+            yield UnsavedFiles(container, mount.path)
 
 
 def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
     """The risks of giving a service this spec. `is_replaced`: that is known to end one of its containers."""
     own = report.of(spec.name)
     for files in own.files:
-        if not is_disposable(spec.mounts, files.path):
-            is_lost = is_replaced and files.container.has_data
+        if isinstance(files, UnsavedDatabases):
+            yield from _database_risks(files, spec, is_replaced=is_replaced)
+        elif not is_disposable(spec.mounts, files.path):
+            is_lost = is_replaced and files.is_guarded
             yield Risk(RiskKind.ANONYMOUS_FILES_LOST if is_lost else RiskKind.ANONYMOUS_FILES, files.note)
     yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)
+
+
+def _database_risks(found: UnsavedDatabases, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
+    """The risk of a service's databases, by the settings of its new spec. A deploy can thus give them up.
+
+    A new mount alone saves nothing, since its volume starts empty. It counts only with the rescue's copy.
+    """
+    is_rescued = found.is_copied and found.are_volumes_in(spec.mounts)
+    if is_rescued or all(is_disposable(spec.mounts, folder.target) for folder in found.folders):
+        return
+    if is_replaced and found.has_guarded_volume:
+        yield Risk(RiskKind.ANONYMOUS_FILES_LOST, found.note)
+    elif is_replaced and unsaved_of(spec) == "block":
+        yield Risk(RiskKind.GUARDED_DATABASE_LOST, found.note)
+    elif unsaved_of(spec) != "ignore":
+        yield Risk(RiskKind.DATABASE_LOST, found.note if is_replaced or not spec.stack else found.cause)
+
+
+def removal_risks(report: MountReport, service: str) -> Iterator[Risk]:
+    """The risks of removing a service. Its named volumes stay, so a user expects its data to stay too."""
+    for found in report.of(service).databases:
+        kind = RiskKind.GUARDED_DATABASE_LOST if found.container.unsaved == "block" else RiskKind.DATABASE_LOST
+        yield Risk(
+            kind, f"removing {service} deletes {found.subject}. To keep the data, keep the service, and {found.remedy}"
+        )
 
 
 def with_files(effect: DrainEffectView, node: Node, report: MountReport) -> DrainEffectView:
     """Add the files that a drain of the node takes from the service."""
     own = report.of(effect.service).on([node.id])
-    here = {files.path: files for files in own.files}.values()
-    remedies = [f"to keep the files, {files.remedy}" for files in here if files.container.has_data]
-    losses = (f"it would lose the files in {files.place}" for files in here)
+    here = {files.subject: files for files in own.files}.values()
+    remedies = [f"to keep the files, {files.remedy}" for files in here if files.is_guarded]
+    losses = (f"it would lose {files.subject}" for files in here)
     detail = "; ".join((*losses, effect.detail, *remedies, *own.warnings))
     return replace(effect, detail=detail, needs_force=effect.needs_force or bool(remedies), loses_files=bool(remedies))
 
 
-def covered_problem(cluster: str, files: UnsavedFiles) -> ProblemView:
-    """The problem of a named volume that an anonymous one covers."""
-    subject = f"{cluster}/{files.covered}"
+def is_problem(files: Endangered) -> bool:
+    """Whether the files need a user even before a command would delete them, since a crash deletes them too."""
+    return isinstance(files, UnsavedDatabases) or bool(files.covered)
+
+
+def unsaved_problem(cluster: str, files: Endangered) -> ProblemView:
+    """The problem of a named volume that an anonymous one covers, or else of a service's databases."""
+    kind = "volume" if files.covered else "workload"
+    subject = f"{cluster}/{files.covered}" if files.covered else files.service
     return ProblemView(
-        id=f"volume/{subject}/Covered",
+        id=f"{kind}/{subject}/{'Covered' if files.covered else 'UnsavedDatabase'}",
         attention=Attention.NEEDS_YOU,
-        kind="volume",
+        kind=kind,
         subject=subject,
-        name=files.covered,
-        reason="VolumeCovered",
+        name=files.covered or files.service,
+        reason="VolumeCovered" if files.covered else "UnsavedDatabase",
         cause=files.cause,
         cluster=cluster,
-        advice=f"To keep the files, {files.remedy}.",
-        command=f"skep doctor {cluster}",
+        advice=f"To keep the {'data' if isinstance(files, UnsavedDatabases) else 'files'}, {files.remedy}.",
+        command=f"skep doctor {cluster}" if files.covered else "",
     )

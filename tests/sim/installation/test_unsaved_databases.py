@@ -1,0 +1,118 @@
+"""A database in a container's own layer, and the deploys, stops and rollbacks that would delete it."""
+
+from typing import Any
+
+import pytest
+
+from skep.cli.errors import CommandError
+from skep.model.risks import Road
+from tests.sim.installation.roads import Roads, Stacks
+from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
+from tests.sim.source.followed import BAD
+
+LOSS = "loses the database /app/db.sqlite3"
+MOUNT = "web-database:/database"
+
+
+def shop(image: str, unsaved: str = "block", **keys: Any) -> Stacks:
+    web = {"image": image, **keys}
+    return {"shop": {"x-skep": {"unsaved": unsaved}, "services": {"web": web}, "volumes": {"web-database": {}}}}
+
+
+def give_database(roads: Roads, image: str) -> None:
+    roads.site.world.probes.image_databases[image] = ["/app/db.sqlite3"]
+    roads.laptop.run(roads.site.sleep(61))  # an earlier look no longer counts
+
+
+def containers(roads: Roads) -> list[str]:
+    tasks = roads.site.swarm.services.named("shop_web").tasks
+    return [task.container_id for task in tasks if task.state == "running"]
+
+
+def refusal(roads: Roads, verb: str) -> str:
+    before = containers(roads)
+    with pytest.raises(CommandError) as caught:
+        roads.command(verb)
+    assert containers(roads) == before
+    return str(caught.value)
+
+
+@pytest.mark.parametrize("road", [Road.INSTALL, Road.PUSH])
+def test_only_the_rescue_gets_past_the_guard(roads: Roads, road: Road) -> None:
+    roads.start(road, shop("web:1"))
+    give_database(roads, "web:1")
+    [container] = containers(roads)
+    rescued = shop("web:2", volumes=[MOUNT])
+    for stacks in (shop("web:2"), rescued):
+        result = roads.send(road, stacks)
+        assert (result.has_succeeded, containers(roads)) == (False, [container])
+        assert LOSS in result.told
+        assert f"docker pause {container[:12]}" in result.told
+
+    roads.site.world.probes.copies[container] = "shop_web-database"
+    assert "finish the rescue" in roads.send(road, shop("web:2")).told
+    assert containers(roads) == [container]
+    result = roads.send(road, rescued)
+    assert (result.has_succeeded, LOSS in result.told) == (True, False), result.told
+    assert "would run without its database in volume shop_web-database" in refusal(roads, "rollback")
+
+
+def test_a_guard_refuses_stops_restarts_and_rollbacks(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1", "warn"))
+    roads.start(Road.INSTALL, shop("web:2"))
+    give_database(roads, "web:2")
+    for verb in ("rollback", "stop", "restart"):
+        told = refusal(roads, verb)
+        assert all(way in told for way in (MOUNT, "unsaved: ignore", "`skep workload scale shop_web 0`")), told
+
+
+def test_a_rollback_keeps_the_guard(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1", "warn"))
+    roads.start(Road.INSTALL, shop("web:2"))
+    roads.command("rollback")
+    give_database(roads, "web:1")
+    assert "would delete the database" in refusal(roads, "stop")
+
+
+def test_skep_starts_no_rollback_that_deletes_a_guarded_database(roads: Roads) -> None:
+    def with_worker(web: str, worker: str) -> Stacks:
+        stacks = shop(web)
+        stacks["shop"]["services"]["worker"] = {"image": worker, "depends_on": ["web"]}
+        return stacks
+
+    roads.start(Road.INSTALL, with_worker("web:1", "web:1"))
+    give_database(roads, "web:2")
+    result = roads.send(Road.INSTALL, with_worker("web:2", BAD))
+    roads.laptop.run(roads.site.sleep(60))
+    assert (result.has_succeeded, roads.laptop.get("/v1/stacks/shop")["generation"]) == (False, 2)
+    assert "shop_web would lose the database /app/db.sqlite3" in result.told
+
+
+@pytest.mark.parametrize("way", ["by hand", "ignore", "scale"])
+def test_a_user_can_give_the_database_up(roads: Roads, way: str) -> None:
+    roads.start(Road.INSTALL, shop("web:1"))
+    give_database(roads, "web:1")
+    blocked = roads.send(Road.INSTALL, shop("web:2"))
+    if way == "by hand":
+        assert LOSS in roads.accept(blocked)
+    elif way == "scale":
+        roads.laptop.post("/v1/workloads/shop_web/scale", {"count": 0})
+        roads.laptop.run(roads.site.sleep(30))
+    result = roads.send(Road.INSTALL, shop("web:2", **({"x-skep": {"unsaved": "ignore"}} if way == "ignore" else {})))
+    assert (result.has_succeeded, roads.site.images()["web"]) == (True, "web:2"), result.told
+
+
+def test_without_the_guard_a_known_database_warns(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1", "warn"))
+    give_database(roads, "web:1")
+    give_database(roads, "web:2")
+    doctor = roads.site.core.doctor
+    roads.laptop.run(doctor.examine("managers"))
+    result = roads.send(Road.INSTALL, shop("web:2", "warn"))
+    assert (result.has_succeeded, f"arning: each new container of shop_web {LOSS}" in result.told) == (True, True)
+    for verb in ("rollback", "restart", "stop"):
+        roads.laptop.run(doctor.examine("managers"))
+        assert f"arning: each new container of shop_web {LOSS}" in repr(
+            roads.laptop.post(f"/v1/stacks/shop/{verb}", {})
+        )
+        roads.laptop.run(roads.site.sleep(60))
