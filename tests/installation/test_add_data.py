@@ -39,7 +39,7 @@ def test_an_ignored_database_in_a_dropped_folder_is_refused(site):
     error = site.refused(files, *CODE)
     assert "the SQLite database db.sqlite3" in error
     assert "change the application's setting first" in error
-    assert "change its setting to a file in /data" in site.added(files, *CODE, "--data", "web:/data")
+    assert "is set to keep it in /data" in site.added(files, *CODE, "--data", "web:/data")
 
 
 @pytest.mark.parametrize(
@@ -54,11 +54,11 @@ def test_an_ignored_database_in_a_dropped_folder_is_refused(site):
         (lone("ENV URL=sqlite:///data/a.db"), "web:PATH"),
         (LONE | {"instance/test.db": SQLITE}, "web:/app/instance,"),
         (LONE | {"database/database.sqlite": ""}, "web:/app/database,"),
-        (LONE | {"config.py": "URL = 'sqlite:///' + path"}, "config.py has the URL"),
-        (LONE | {".env": "DATABASE_URL=file:./dev.db"}, ".env has the URL"),
+        (LONE | {"config.py": "URL = 'sqlite:///' + path"}, "config.py of web has the URL"),
+        (LONE | {".env": "DATABASE_URL=file:./dev.db"}, ".env of web has the URL"),
         (compose("web: {image: app, environment: {URL: 'sqlite:////data/a'}, volumes: [/data]}"), "web:/data,"),
         (compose("web: {build: .}") | {"var/a.db": SQLITE}, "web:/app/var,"),
-        (compose("db: {image: postgres}"), "db:PATH"),
+        (compose("db: {image: postgres}"), "needs /var/lib/postgresql from 18 on"),
         (compose("db: {image: 'bitnami/mysql:8', volumes: ['/etc/localtime:/etc/localtime']}"), "db:PATH"),
         (compose("db: {image: clickhouse/clickhouse-server}"), "db:PATH"),
     ],
@@ -86,6 +86,18 @@ def test_a_database_without_a_volume_is_refused(site, files, advice):
 def test_a_project_without_such_a_database_is_not_refused(site, files):
     site.added(files)
     assert "volumes" not in site.stack().project or set(site.stack().project["volumes"]) <= {"path.data"}
+
+
+@pytest.mark.parametrize(
+    "files", [LONE | {"a.py": "connect('sqlite:///a.db')"}, {"Dockerfile": "FROM a\nENV URL=sqlite:///a.db"}]
+)
+def test_a_new_volume_does_not_pass_for_the_place_of_a_database(site, files):
+    assert "unless the application is set to keep it in /data" in site.added(files, "--data", "web:/data")
+
+
+def test_an_answer_names_the_folder_of_an_unknown_server(site):
+    assert "database server" not in site.added(compose("db: {image: percona}"), "--data", "db:/var/lib/mysql")
+    assert site.volumes("db") == {"/var/lib/mysql": "path.db-mysql"}
 
 
 def test_a_database_in_a_folder_of_data_is_kept(site):
@@ -152,6 +164,11 @@ def test_services_that_shared_a_folder_share_its_volume(site):
     assert site.volumes("nginx") == {"/srv": "path.media"}
     assert site.volumes("tool") == {"/src/media": "path.media"}
     assert "worker:PATH" not in warnings
+
+
+def test_the_database_of_a_worker_counts_beside_its_twin(site):
+    files = compose("web: &a {build: ., volumes: ['.:/app']}, worker: {<<: *a, environment: [DB=/jobs/a.db]}")
+    assert "--data worker:/jobs" in site.refused(files, *CODE)
 
 
 def test_each_folder_gets_one_volume_of_its_own(site):

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.planner.stacks.objects import declared
 from tests.installation.projects import DOCKERFILE, DOMAIN, SQLITE, Site, compose
 
 CODE = ("--mount", ".=code")
@@ -158,3 +159,18 @@ def test_settings_arrive_under_their_names_and_without_git(site):
 def test_a_file_name_that_is_not_utf8_is_refused(site):
     files = compose("web: {image: app, volumes: ['./conf:/conf:ro']}") | {os.fsdecode(b"conf/caf\xe9.ini"): "a"}
     assert "the name of conf/caf?.ini is not UTF-8" in site.refused(files, "--mount", "conf=settings")
+
+
+@pytest.mark.parametrize("definition", ["{external: true}", "{external: true, name: a}", "{external: {name: a}}"])
+def test_an_external_network_is_named_and_the_advice_replaces_it(site, definition):
+    networks = f"networks: {{edge: {definition}, proxy: {{external: true}}, unused: {{external: true}}}}"
+    warnings = site.added(compose("web: {image: app, networks: [edge, proxy]}", networks))
+    [advice] = re.findall(r"external network .* add `(.+)` to compose.yaml", warnings)
+    with Path("stacks/shop/compose.yaml").open("a") as file:
+        file.write(f"\n{advice}\n")
+    assert ("network", "shop_edge") in declared(site.stack().contents)
+
+
+def test_a_volume_that_only_shielded_packages_goes_with_the_code(site):
+    site.added(compose("web: {build: ., volumes: ['.:/app', /app/node_modules, /app/media, /vendor]}"), *CODE)
+    assert site.volumes() == {"/app/media": None, "/vendor": None}

@@ -1,7 +1,7 @@
 """The container that a project's service will have in its stack: which folders are kept, and which hold code."""
 
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.installation.projects.dockerfile import Stage
@@ -26,6 +26,7 @@ class Container:
     mounts: by target, whether the user has settled the fate of its files, as with a volume or a tmpfs. An anonymous
         volume and a folder of settings have False.
     dropped: the mounts of code.
+    added: the targets of the volumes that the answers add. They are among `mounts`.
     """
 
     name: str
@@ -36,6 +37,7 @@ class Container:
     program: str
     mounts: Mapping[str, bool]
     dropped: Sequence[Section]
+    added: Collection[str]
 
     @property
     def variables(self) -> dict[str, str]:
@@ -54,8 +56,8 @@ class Container:
 
     @property
     def has_volume(self) -> bool:
-        """Whether it has any place for data."""
-        kept = (target for target, is_kept in self.mounts.items() if is_kept)
+        """Whether it has any place for data of which the application's settings are likely to know."""
+        kept = (target for target, is_kept in self.mounts.items() if is_kept and target not in self.added)
         return any(not any(is_within(target, folder) for folder in _SYSTEM_FOLDERS) for target in kept)
 
     def keeps(self, path: str, anonymous: str = "") -> bool:
@@ -95,10 +97,11 @@ def _container(project: Project, name: str, answers: Answers) -> Container:
         else:
             mounts[target_of(mount)] = bool(mount.get("source")) or mount["type"] == "tmpfs"
     in_memory = (posixpath.normpath(entry.partition(":")[0]) for entry in service.get("tmpfs", ()))
-    mounts |= dict.fromkeys((*in_memory, *answers.volumes.get(name, ()), *answers.own_mounts.get(name, ())), True)
+    added = tuple(answers.volumes.get(name, ()))
+    mounts |= dict.fromkeys((*in_memory, *added, *answers.own_mounts.get(name, ())), True)
     image = stage.base if builder else service.get("image", "")
     program = dockerfile_of(project, builder) if builder else image
-    return Container(name, service, builder, stage, image, program, mounts, dropped)
+    return Container(name, service, builder, stage, image, program, mounts, dropped, added)
 
 
 def _builder_of(project: Project, name: str) -> str:

@@ -20,7 +20,7 @@ from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.shapes import Section
 
-_MOVE_FIRST = "It lies beside the code, where no volume can be: change the application's setting first"
+_MOVE_FIRST = "No volume can be beside the code: change the application's setting first, and name the new folder"
 
 
 # --- Volumes
@@ -161,24 +161,31 @@ def data_questions(project: Project, answers: Answers, *, is_update: bool) -> It
 
 
 def _explained(sign: Sign) -> str:
-    return f"{sign.text}. {_MOVE_FIRST}, and name its new folder" if sign.is_beside_code else sign.text
+    loss = f"{sign.text}, and no volume would keep that data"
+    return f"{loss}. {_MOVE_FIRST}" if sign.is_beside_code else loss
 
 
 def _open_questions(project: Project, answers: Answers) -> Iterator[tuple[str, Sign | None]]:
-    """Each service to ask about, with its sign of a database. One service stands for its twins."""
+    """Each service to ask about, with its sign of a database."""
     containers = find_containers(project, answers)
-    asked: list[Container] = []
-    for container in containers.values():
+    for container, sign in _subjects(project, containers):
         given = _answer_for(container, containers, answers)
         if given == () or _misplaced_mount(container):
             continue
-        sign = find_sign(project, container, containers.values())
-        if given and not (sign and sign.folder and not sign.is_local):
-            continue
-        is_covered = any(map(container.is_twin_of, asked))
-        if (sign or _exposed_folders(project, container)) and not is_covered:
-            asked.append(container)
+        is_missed = sign is not None and bool(sign.folder) and not sign.is_local
+        if is_missed or (given is None and (sign or _exposed_folders(project, container))):
             yield container.name, sign
+
+
+def _subjects(project: Project, containers: Mapping[str, Container]) -> list[tuple[Container, Sign | None]]:
+    """The services with their signs. The first of several twins stands for those that show no other database."""
+    subjects: list[tuple[Container, Sign | None]] = []
+    for container in containers.values():
+        sign = find_sign(project, container, containers.values())
+        twins = [known for other, known in subjects if other.is_twin_of(container)]
+        if not twins or (sign and not any(known and known.folder == sign.folder for known in twins)):
+            subjects.append((container, sign))
+    return subjects
 
 
 def _answer_for(container: Container, containers: Mapping[str, Container], answers: Answers) -> tuple[str, ...] | None:
@@ -202,22 +209,25 @@ def data_warnings(project: Project, stack: str, answers: Answers, stored: Answer
     """The warnings about the open questions, about the databases that remain outside volumes, and about new volumes."""
     containers = find_containers(project, answers)
     unanswered = dict(_open_questions(project, answers))
-    for name, container in containers.items():
-        sign = find_sign(project, container, containers.values())
+    for container, sign in _subjects(project, containers):
+        name = container.name
+        given = _answer_for(container, containers, answers)
         command = _update_command(stack, name, sign.folder if sign and sign.folder else "PATH")
         if mount := _misplaced_mount(container):
             yield _misplaced_warning(container, mount, sign)
         elif sign and name in unanswered:
-            yield f"{_explained(sign)}. Each release deletes that data. To keep it, run `{command}`"
+            yield f"{_explained(sign)}. Each release deletes it. To keep it, run `{command}`"
         elif name in unanswered:
             folders = ", ".join(_exposed_folders(project, container))
             yield (
                 f"each release deletes the files that a service writes in {folders} outside a volume, such as uploads "
                 f"or an SQLite database. If {name} has any, run `{command}`"
             )
-        elif sign and (given := answers.data.get(name)):
-            yield f"{sign.text}. If the application uses it, change its setting to a file in {given[0]}"
-        elif sign and sign.is_firm and name in answers.data:
+        elif stored and _answer_for(container, containers, stored) == given and not (sign and sign.folder):
+            continue  # the run that got the answer has warned
+        elif sign and given:
+            yield f"{sign.text}. Each release deletes that data, unless the application is set to keep it in {given[0]}"
+        elif sign and sign.is_firm:
             yield f"{sign.text}. You have answered {NO_DATA}, so each release deletes that data"
     yield from _new_volume_warnings(containers, answers, stored)
 

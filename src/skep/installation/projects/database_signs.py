@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.containers import Container, target_of
 from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
-from skep.model.database_images import is_data_store, server_in
-from skep.model.databases import DataFolder, data_folder, is_within
+from skep.model.database_images import has_official_layout, is_data_store, server_in
+from skep.model.databases import POSTGRES_HOME, DataFolder, data_folder, is_within
 from skep.model.images import repository
 
 SQLITE_ENDINGS = (".db", ".sqlite", ".sqlite3")
@@ -42,8 +42,9 @@ _SIDE_VARIABLE = re.compile(r"(?:^|_)(?:TEST|CACHE|SHADOW)(?:_|$)")
 
 @dataclass(frozen=True, slots=True)
 class Sign:
-    """A sentence about a database that no volume would keep.
+    """A database that no volume is known to keep.
 
+    text: a sentence about the place that shows it.
     folder: the place for its volume, if that is certain.
     is_beside_code: the database lies in a folder of code, where no volume can be.
     is_firm: the project leaves little doubt that the service uses it.
@@ -88,7 +89,9 @@ def _is_client(command: str) -> bool:
 
 def is_server_kept(container: Container, folder: DataFolder) -> bool:
     """Whether a volume has the server's data. If its folder is not certain, any volume counts."""
-    return container.keeps(folder.path, folder.volume) if folder.is_certain else container.has_volume
+    if folder.is_certain:
+        return container.keeps(folder.path, folder.volume)
+    return container.has_volume or bool(container.added)
 
 
 # --- All signs
@@ -99,7 +102,9 @@ def find_sign(project: Project, container: Container, others: Collection[Contain
     if folder := server_folder(container):
         if is_server_kept(container, folder):
             return None
-        text = f"{container.name} is a database server, and no volume would keep its data"
+        text = f"{container.name} is a database server"
+        if not folder.is_certain and has_official_layout(container.image):
+            text += f" of unknown version (PostgreSQL needs {POSTGRES_HOME} from 18 on, and else {folder.path})"
         return Sign(text, folder.mount_point if folder.is_certain else "")
     if named := dict(_named_databases(container)):
         signs = (_named_sign(container, variable, paths) for variable, paths in named.items())
@@ -156,7 +161,7 @@ def _named_sign(container: Container, variable: str, paths: list[str]) -> Sign |
     [path, *alternatives] = paths
     is_known = not alternatives and not re.search(r"[$%{]", path)
     shown = path if is_known else posixpath.basename(path)
-    text = f"{variable} of {container.name} names the SQLite database {shown}, which no volume would keep"
+    text = f"{variable} of {container.name} names the SQLite database {shown}"
     return _sign_at(container, text, path) if is_known else Sign(text)
 
 
@@ -194,7 +199,7 @@ def _file_signs(project: Project, container: Container) -> Iterator[Sign]:
             continue
         places = _places(project, container, file)
         name = project.files.relative(file)
-        text = f"the project has the SQLite database {name}, which no volume of {container.name} would keep"
+        text = f"{container.name} has the SQLite database {name} of the project"
         if places and not any(_may_keep(container, place) for place in places):
             yield replace(_sign_at(container, text, places[0]), is_local=True)
         elif not places and not project.included and not container.has_volume:
@@ -212,7 +217,7 @@ def _source_sign(project: Project, container: Container) -> Sign | None:
         text = _COMMENT.sub("", text_of(project, file))
         name = project.files.relative(file)
         if any(":memory:" not in url and url != "sqlite://" for url in _SQLITE_URL_IN_CODE.findall(text)):
-            return Sign(f"{name} has the URL of an SQLite database, and {container.name} has no volume")
+            return Sign(f"{name} of {container.name} has the URL of an SQLite database")
         if not weak and _SQLITE_DRIVER.search(text):
-            weak = Sign(f"{name} uses SQLite, and {container.name} has no volume", is_firm=False)
+            weak = Sign(f"{name} of {container.name} uses SQLite", is_firm=False)
     return weak

@@ -11,12 +11,17 @@ from skep.installation.projects.images import stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers
 from skep.installation.projects.routing import LOOP_RISK, Route, find_listeners
-from skep.model.domains import LOST_ROUTES, split_domain
+from skep.model.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
 from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
+from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.domains import gap_note
+from skep.planner.stacks.objects import declared, references
+from skep.specs.compose.bodies import Namespace, is_external
 from skep.specs.compose.reader import Stack
+from skep.specs.compose.report import Report
 
 _DOCKER_HOST = "host.docker.internal"
+_GIVEN_NETWORKS = (PROXY_NETWORK, *BUILTIN_NETWORKS)
 _WEB_SERVER = re.compile(r"(?:^|/)(?:nginx|caddy|httpd|haproxy|openresty)[^/]*$")
 _RULE_LABEL = re.compile(r"traefik\.http\.routers\..+\.rule", re.IGNORECASE)
 _RULE_PATH = re.compile(r"Path(?:Prefix)?\(`(/[\w./-]+)`")
@@ -29,6 +34,7 @@ def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator
     if decisions.route:
         yield from _proxy_warnings(draft.project, decisions.route, decisions.answers)
         yield from _listener_warnings(draft.project, decisions.route, decisions.answers.domain)
+    yield from _external_warnings(stack)
     yield from _host_warnings(draft)
     yield from _gap_warnings(stack)
 
@@ -50,6 +56,19 @@ def _port_warnings(stack: Stack) -> Iterator[str]:
     if taken := [port for port in ports if port.protocol == "tcp" and port.number in PROXY_PORTS]:
         advice = "Give the application `x-skep: {domain: NAME, port: PORT}`, and close these ports"
         yield f"if the installation has a proxy, a plan refuses these ports: {ports_text(taken)}. {advice}"
+
+
+def _external_warnings(stack: Stack) -> Iterator[str]:
+    """The objects that the project expects on its host, such as the network of its author's own proxy."""
+    used = {reference for service in stack.contents.services for reference in references(service.body)}
+    expected = used.difference(declared(stack.contents), (("network", name) for name in _GIVEN_NETWORKS))
+    namespace = Namespace("", stack.project, Report())
+    for kind in ("network", "secret", "config"):
+        for key, definition in stack.project.section(f"{kind}s").items():
+            if is_external(definition) and (kind, namespace.name(key, definition)) in expected:
+                own = "{}" if kind == "network" else "{file: FILE}"
+                advice = f"To make it the stack's own, add `{kind}s: {{{key}: !override {own}}}` to compose.yaml"
+                yield f"a plan refuses the stack unless the external {kind} {key} exists on the Swarm. {advice}"
 
 
 def _gap_warnings(stack: Stack) -> Iterator[str]:

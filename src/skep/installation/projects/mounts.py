@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.installation.projects.containers import target_of
+from skep.installation.projects.containers import Container, find_containers, target_of
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
 from skep.installation.projects.images import CODE_FILE, context_of
@@ -27,6 +27,7 @@ Kinds = Mapping[str, MountKind]
 
 _MEANINGS = "Is it code (the mount is dropped), settings (copied, read-only) or data (an empty volume)?"
 _VARIABLE = re.compile(r"\$\{[^}]*\}")
+_BUILT_FOLDERS = ("node_modules", "vendor", ".venv", "venv", ".next", ".nuxt", "deps", "_build")
 _SHORT_KEYS = {"type", "source", "target", "read_only"}
 
 
@@ -103,10 +104,12 @@ def mount_questions(project: Project, answers: Answers) -> Iterator[Question]:
 
 def take_mounts(draft: Draft, answers: Answers) -> None:
     """Copy the mounted settings, and correct the `volumes` of the services. Raises RefusedError."""
+    containers = find_containers(draft.project, answers)
     for name, service in draft.project.services.items():
         mounts = service.get("volumes", ())
         added = answers.volumes.get(name, {})
         kept = [mount for mount in mounts if not _is_replaced(draft, name, mount, added)]
+        kept = [mount for mount in kept if not _shields_packages(mount, containers[name])]
         corrected = [entry for mount in kept for entry in _corrected(draft, name, mount, answers)]
         new = [_added_entry(draft, source, target) for target, source in sorted(added.items())]
         if corrected != [_entry(draft, mount) for mount in mounts]:
@@ -133,6 +136,17 @@ def _is_replaced(draft: Draft, service: str, mount: Section, added: Mapping[str,
         draft.warnings.append(f"{service} mounts {source} at {moved[0]}, in place of {target}: {cause}")
         return True
     return False
+
+
+def _shields_packages(mount: Section, container: Container) -> bool:
+    """Whether an anonymous volume has only kept a dropped mount from hiding the image's packages.
+
+    Left in place, it would be copied at each start, and each release would have to stop the service first.
+    """
+    target = target_of(mount)
+    is_anonymous = mount["type"] == "volume" and not mount.get("source")
+    is_in_code = any(is_within(target, target_of(code)) for code in container.dropped)
+    return is_anonymous and is_in_code and posixpath.basename(target) in _BUILT_FOLDERS
 
 
 def _added_entry(draft: Draft, source: str, target: str) -> str:
