@@ -3,7 +3,6 @@
 import re
 import shlex
 import shutil
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
@@ -35,8 +34,8 @@ def warnings(secrets: Secrets, *skipped: str) -> str:
 
 
 def copy_as_advised(secrets: Secrets) -> None:
-    [command] = re.findall(r"`(cp .*?)`", warnings(secrets))
-    subprocess.run(shlex.split(command), check=True)
+    [command] = re.findall(r"`skep (.*?)`", warnings(secrets))
+    assert run_skep(*shlex.split(command)).code == 0
     assert not warnings(secrets)
 
 

@@ -22,6 +22,7 @@ from skep.cli.output import say
 from skep.installation.builds.builder import FolderBuilder, is_outdated
 from skep.installation.builds.records import FolderRecords
 from skep.installation.checkout import person_at
+from skep.installation.copies import require_current
 from skep.installation.deployer import Deployer
 from skep.installation.folder import Folder, FolderMovedError, display_path
 from skep.installation.hosts.ssh_host import connected_by
@@ -73,6 +74,8 @@ async def _read_and_deploy(
     if not stacks:
         raise CommandError(f"the folder has no stack: create {display_path(folder.stacks_path)}/NAME/compose.yaml")
     release = ApiRelease(folder, settings, exchange, options, ServerLogins(ssh.sharing_options, person_at(folder.path)))
+    if options.builds_again:
+        require_current(folder.path, release.chosen)
     terminal = ShortTerminal(is_confirmed=confirmed) if options.is_short else Terminal(is_confirmed=confirmed)
     builder = _builder(release, terminal)
     wanted = wanted_by(folder, settings, __version__, build_id())

@@ -1,10 +1,14 @@
-"""Makes a stack of a project, for `skep add`.
+"""Makes a stack of a project, and updates it, for `skep add`.
 
-A *project* is a folder with Compose files or a Dockerfile. Its files are copied unchanged, because an edit would reach
-other services through YAML's anchors. The stack's `compose.yaml` includes the copies, and holds the *corrections*.
-A *draft* is the new stack in memory: nothing is written until the reader of stacks has accepted it.
+A *project* is a folder with Compose files or a Dockerfile. Its stack has three layers, each of which includes the next:
+the user's `compose.yaml`, which is written once; `generated.yaml`, with the answers and the *corrections*; and the
+*copies* of the project's files. Only their passwords are edited, because an edit may reach other services through
+YAML's anchors. A *draft* is the stack in memory: nothing is written until the reader of stacks has accepted it.
 
-Read `addition.py` first. It has `project.py` read the project, `mounts.py`, `encryption.py` and `routing.py` fill in
-the draft (`draft.py`), and `trial.py` read the result. Where they would have to guess, they ask (`questions.py`).
-Only `disk.py` does I/O.
+Read `addition.py` first. It has `project.py` read the project, `decisions.py` and `encryption.py` fill in the draft
+(`draft.py`), and `trial.py` read the result. Where they would have to guess, they ask (`questions.py`).
+
+`update.py` makes the same draft for a stack that exists (`existing.py`), from the project with the stack's own secrets
+in it (`stand_ins.py`). It then keeps the user's edits, the variables (`kept_secrets.py`) and the volumes
+(`changes.py`). Only `stack_folder.py` writes.
 """

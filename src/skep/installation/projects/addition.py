@@ -2,19 +2,20 @@
 
 import posixpath
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 
-from skep.installation.projects.decisions import decide, take_decisions
+from skep.installation.copies import NO_VERSION, version_of
+from skep.installation.hidden_code import with_hidden_code_warnings
+from skep.installation.projects.decisions import Decisions, decide, take_decisions
 from skep.installation.projects.differences import stack_warnings
-from skep.installation.projects.draft import Draft
+from skep.installation.projects.draft import Draft, Previous
 from skep.installation.projects.encryption import take_files
-from skep.installation.projects.project import (
-    ProjectFiles,
-    escaped,
-)
+from skep.installation.projects.project import ProjectFiles, escaped
 from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.trial import read_draft
 from skep.model.defaults import Defaults
+from skep.model.folder import ENV_SECRET
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.host import absolute
@@ -26,7 +27,7 @@ BACKUP_INTERVAL = "15m"
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """The new stack's name and absolute path, and the defaults and backup repositories of its installation."""
+    """A stack's name and absolute path, and the defaults and backup repositories of its installation."""
 
     name: str
     directory: str
@@ -47,20 +48,42 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     decisions = decide(files, destination.name, destination.defaults, answers)
     if isinstance(decisions, list):
         return decisions
+    draft = make_draft(decisions, destination, Previous())
+    if route := decisions.route:
+        draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
+    if len(destination.repositories) == 1:
+        _add_backup(draft, destination)
+    stack = with_hidden_code_warnings(read_draft(draft, destination.defaults), Path(destination.directory).parents[1])
+    draft.warnings += stack_warnings(draft, stack, decisions)
+    return Addition(draft, stack)
+
+
+def make_draft(decisions: Decisions, destination: Destination, previous: Previous) -> Draft:
+    """The layers that a first `add` and an update write alike. Raises InvalidError or RefusedError."""
     project = decisions.project
-    draft = Draft(destination.name, destination.directory, project)
+    draft = Draft(destination.name, destination.directory, project, previous)
     if project.included:
         draft.document["include"] = [{"path": [escaped(draft.place(path)) for path in project.included]}]
     _correct_builds(draft, destination.directory)
     take_files(draft)
     take_decisions(draft, decisions)
-    if route := decisions.route:
-        draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
-    if len(destination.repositories) == 1:
-        _add_backup(draft, destination)
-    stack = read_draft(draft, destination.defaults)
-    draft.warnings += stack_warnings(draft, stack, decisions)
-    return Addition(draft, stack)
+    draft.record = replace(
+        draft.record,
+        answers=decisions.answers.encode(),
+        copies_in=draft.copies_in,
+        versions=_versions(draft),
+        secrets={name: file for name, file in sorted(draft.origins.items()) if not name.endswith(ENV_SECRET)},
+        passwords=draft.passwords,
+    )
+    return draft
+
+
+def _versions(draft: Draft) -> dict[str, str]:
+    """The version of each of the project's Compose files, by the path of its copy."""
+    project = draft.project
+    copied = (path for path in project.texts if path not in project.variable_files)
+    versions = {posixpath.normpath(draft.place(path)): version_of(project.texts[path]) for path in copied}
+    return {place: version for place, version in versions.items() if version != NO_VERSION}
 
 
 def _correct_builds(draft: Draft, directory: str) -> None:

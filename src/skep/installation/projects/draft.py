@@ -12,7 +12,8 @@ from ruamel.yaml import YAML
 from ruamel.yaml.nodes import Node
 from ruamel.yaml.representer import RoundTripRepresenter
 
-from skep.installation.copies import Origin, digest_of, encode_origins
+from skep.installation.add_record import RECORD_KEY, AddRecord
+from skep.installation.copies import Origin, digest_of, encode_origins, update_command
 from skep.installation.projects.project import Project, escaped
 from skep.model.errors import RefusedError
 from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, SUFFIX
@@ -21,6 +22,8 @@ from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.yaml_tree import OVERRIDE
 
 STACK_FILE = FILE_NAMES[0]
+COPIES_FOLDER = "project"
+"""Holds the copies if one of them has the name of a stack's file."""
 
 _SETTINGS = {"compose": True, "unsaved": "block"}
 """The `x-skep` of every new stack."""
@@ -37,18 +40,50 @@ class Override:
 
 
 @dataclass(frozen=True, slots=True)
+class KeptSecret:
+    """A secret that a stack has in place of a project's file.
+
+    file: its path in the project. Empty if the release that added the stack has not recorded it.
+    services: those that read it as an `env_file`.
+    earlier: the values that it has had before.
+    """
+
+    value: bytes = field(repr=False)
+    file: str = ""
+    services: frozenset[str] = frozenset()
+    earlier: Sequence[bytes] = field(default=(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
 class Previous:
     """The stack that an update starts from. A first `add` starts from an empty one.
 
-    secrets: the values of the stack's secrets, by name.
+    record: None for a first `add`.
+    secrets: by name, without the stack's `.env`.
     copies: the contents of the copies, by their paths in the stack's folder.
-    passwords: the last `Draft.passwords`.
     """
 
-    exists: bool = False
-    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    record: AddRecord | None = None
+    secrets: Mapping[str, KeptSecret] = field(default_factory=dict)
     copies: Mapping[str, bytes] = field(default_factory=dict, repr=False)
-    passwords: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def exists(self) -> bool:
+        return self.record is not None
+
+    @property
+    def passwords(self) -> Mapping[str, str]:
+        """The last `Draft.passwords`."""
+        return self.record.passwords if self.record else {}
+
+    def secrets_of(self, stack: str, file: str) -> list[str]:
+        """The names of the secrets that stand for a file of the project."""
+        unrecorded = re.compile(rf"{re.escape(_secret_stem(stack, file))}(?:-\d+)?")
+        return [
+            name
+            for name, kept in self.secrets.items()
+            if kept.file == file or (not kept.file and unrecorded.fullmatch(name))
+        ]
 
 
 class Draft:
@@ -59,13 +94,14 @@ class Draft:
     document: the content of `generated.yaml`, which each update writes anew.
     own_document: the content of the user's `compose.yaml`, which only a first `add` writes.
     passwords: the variable that stands for each password of the copies, by the password's position.
-    samples: the names of the passwords whose values the project has published.
+    record: the facts for the next update, which `generated.yaml` holds too.
+    copied_from: the original of each copy.
     warnings: the differences from the project that the reader of stacks cannot see.
     """
 
     def __init__(self, name: str, directory: str, project: Project, previous: Previous | None = None) -> None:
         self.name = name
-        self._directory = directory
+        self.directory = directory
         self.project = project
         self.previous = previous or Previous()
         self.copies: dict[str, bytes] = {}
@@ -74,12 +110,14 @@ class Draft:
         self.document: dict[str, Any] = {}
         self.own_document: dict[str, Any] = {EXTENSION: dict(_SETTINGS), "include": [f"./{GENERATED_FILE}"]}
         self.passwords: dict[str, str] = {}
-        self.samples: list[str] = []
+        self.record = AddRecord(_require_text(posixpath.relpath(project.files.root, directory)))
         self.warnings: list[str] = []
-        self._copied_from: dict[str, Origin] = {}
+        self.copied_from: dict[str, Origin] = {}
         # An extended docker-compose.yml must keep its name, but a stack's folder has only one stack file.
         has_clash = any(project.files.relative(path) in FILE_NAMES for path in project.texts)
-        self._base = "project" if has_clash else "."
+        # The copies never move back, since the volumes of `./paths` are named after their place.
+        earlier_place = self.previous.record.copies_in if self.previous.record else ""
+        self.copies_in = COPIES_FOLDER if has_clash else earlier_place
 
     def section(self, *keys: str) -> dict[str, Any]:
         """The mapping at these keys of `generated.yaml`, which is created if necessary."""
@@ -91,7 +129,7 @@ class Draft:
 
     def place(self, path: str) -> str:
         """The `./path` in the stack that stands for an absolute path in the project."""
-        place = posixpath.normpath(posixpath.join(self._base, self.project.files.relative(path)))
+        place = posixpath.normpath(posixpath.join(self.copies_in, _require_text(self.project.files.relative(path))))
         return place if place.split("/")[0] in (".", "..") else f"./{place}"
 
     def copy(self, path: str, content: bytes) -> None:
@@ -106,20 +144,35 @@ class Draft:
             self.warnings.append(f"the project's git ignores {name}: check its copy for passwords before you commit")
         self.copies[place] = content
         included = self.project.included
-        original = posixpath.relpath(included.get(path, path), self._directory)
-        self._copied_from[place] = Origin(original, digest_of(content), is_included=path in included)
+        original = posixpath.relpath(included.get(path, path), self.directory)
+        self.copied_from[place] = Origin(original, digest_of(content), is_included=path in included)
 
     def encrypt(self, path: str, value: bytes, *, env_file_of: str = "") -> str:
-        """Add a secret for a file of the project, and return its path for `generated.yaml`."""
-        origin = self.project.files.relative(path)
-        words = re.findall(r"[a-z0-9]+", origin.lower())
-        stem = "-".join([self.name, *words])[:_STEM_MAX]
-        names = chain([stem], (f"{stem}-{number}" for number in count(2)))
+        """Add a secret for a file of the project, and return its path for `generated.yaml`.
+
+        `env_file_of` is the service that reads variables from it. The secret keeps the name that it has in the stack.
+        """
+        origin = _require_text(self.project.files.relative(path))
+        stem = _secret_stem(self.name, origin)
+        numbered = chain([stem], (f"{stem}-{number}" for number in count(2)))
+        names = chain(
+            self._kept_names(origin, env_file_of), (one for one in numbered if one not in self.previous.secrets)
+        )
         usable = (one for one in names if self.origins.get(one, origin) == origin)
         name = next(one for one in usable if self.secrets.get(one, value) == value)
         self.secrets[name] = value
         self.origins[name] = origin
         return escaped(f"../../{SECRETS}/{name}{SUFFIX}")
+
+    def _kept_names(self, origin: str, service: str) -> list[str]:
+        """The stack's secrets for a file, with that of the same use first. An `env_file` has other quotes."""
+        kept = self.previous.secrets
+        names = self.previous.secrets_of(self.name, origin)
+        if service:
+            return sorted(
+                (one for one in names if kept[one].services), key=lambda one: service not in kept[one].services
+            )
+        return sorted(names, key=lambda one: bool(kept[one].services))
 
     def text(self) -> str:
         """The text of `compose.yaml`."""
@@ -127,13 +180,26 @@ class Draft:
 
     def generated_text(self) -> str:
         """The text of `generated.yaml`."""
-        return _yaml_text(self.document)
+        header = f"# `{update_command(self.name)}` replaces this file. Your own changes belong into {STACK_FILE}."
+        return f"{header}\n\n{_yaml_text({**self.document, RECORD_KEY: self.record.encode()})}"
 
     def files(self) -> dict[str, bytes]:
         """All files of the stack's folder."""
-        record = {COPIES_FILE: encode_origins(self._copied_from)} if self.copies else {}
+        record = {COPIES_FILE: encode_origins(self.copied_from)} if self.copies else {}
         layers = {GENERATED_FILE: self.generated_text().encode(), STACK_FILE: self.text().encode()}
         return {**self.copies, **record, **layers}
+
+
+def _secret_stem(stack: str, file: str) -> str:
+    return "-".join([stack, *re.findall(r"[a-z0-9]+", file.lower())])[:_STEM_MAX]
+
+
+def _require_text(path: str) -> str:
+    """A path that a stack's file can name. Raises RefusedError for one that is not UTF-8, such as a Latin-1 name."""
+    raw = path.encode(errors="surrogateescape")
+    if raw.decode(errors="replace") != path:
+        raise RefusedError(f"the name {raw.decode(errors='backslashreplace')} is not UTF-8: rename it")
+    return path
 
 
 def _section(document: dict[str, Any], keys: Sequence[str]) -> dict[str, Any]:

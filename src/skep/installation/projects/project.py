@@ -88,14 +88,19 @@ class Project:
         return {self.dotenv, *(source["path"] for sources in self.env_files.values() for source in sources)}
 
 
+def is_compose_file(name: str) -> bool:
+    """Whether a file's name suggests a Compose file."""
+    return bool(_COMPOSE_FILE.fullmatch(name))
+
+
 def override_files(names: Sequence[str]) -> list[str]:
     """The files that Compose would merge by itself. They are usually meant for development."""
-    return sorted(name for name in names if _COMPOSE_FILE.fullmatch(name) and ".override." in name)
+    return sorted(name for name in names if is_compose_file(name) and ".override." in name)
 
 
 def choose_files(names: Sequence[str]) -> tuple[str, ...] | Question:
     """The only Compose file among a folder's entries, or none for a lone Dockerfile. Raises RefusedError."""
-    found = tuple(sorted(set(filter(_COMPOSE_FILE.fullmatch, names)).difference(override_files(names))))
+    found = tuple(sorted(set(filter(is_compose_file, names)).difference(override_files(names))))
     if not found and DOCKERFILE not in names:
         raise RefusedError(f"the project has neither a {FILE_NAMES[0]} nor a {DOCKERFILE}: name its file with -c")
     if len(found) > 1 or not set(found).issubset(FILE_NAMES):

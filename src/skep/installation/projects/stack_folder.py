@@ -1,17 +1,27 @@
-"""Finds the place of a project's stack in an installation's folder, and writes the stack there."""
+"""Finds the place of a project's stack in an installation's folder, and writes the stack or its update there."""
 
+import os
+import shutil
+import signal
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from skep.installation.copies import update_command
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.projects.addition import Destination
 from skep.installation.projects.draft import Draft
-from skep.installation.secrets import Secrets
+from skep.installation.projects.update import Update
+from skep.installation.secrets import Secrets, previous_files
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.folder import ENV_SECRET
+from skep.model.folder import COPIES_FILE, ENV_SECRET
 from skep.settings.load import read_document
 from skep.specs.short_forms import name_fault
-from skep.system.files import lock_folder, write_atomically
+from skep.system.files import lock_folder, read_limited, sync_folder, write_atomically
+
+_STOPS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT}
 
 
 def find_destination(folder: Folder, name: str) -> Destination:
@@ -30,7 +40,8 @@ def find_destination(folder: Folder, name: str) -> Destination:
 def _require_free(folder: Folder, name: str) -> None:
     for path in folder.stacks_path.glob("*"):
         if path.name.lower() == name.lower():
-            raise RefusedError(f"{display_path(path)} exists: edit that stack, or choose another name")
+            advice = f"choose another name. To take its project's changes over, run `{update_command(path.name)}`"
+            raise RefusedError(f"{display_path(path)} exists: edit that stack, or {advice}")
 
 
 def write_draft(draft: Draft, secrets: Secrets) -> None:
@@ -61,3 +72,119 @@ def _missing_secrets(draft: Draft, secrets: Secrets) -> list[str]:
     for name in missing:
         secrets.check_name(name, replace=False)
     return missing
+
+
+def write_update(update: Update, secrets: Secrets) -> None:
+    """Make all changes of an update, or none. Raises a SkepError.
+
+    The new files are written aside, and then only renamed. An error or a signal to stop undoes the renames.
+    """
+    stacks = secrets.folder.stacks_path
+    home = stacks / update.stack.name
+    with (
+        writing(home),
+        lock_folder(stacks),
+        _stops_deferred() as require_no_stop,
+        TemporaryDirectory(prefix=".add-", dir=stacks) as hidden,
+        ExitStack() as undo,
+    ):
+        _require_unchanged(update, secrets)
+        # The record is last. If the power fails before, a deploy still notices that the update is missing.
+        paths = sorted(update.files, key=lambda path: (update.files[path] is not None, path == COPIES_FILE))
+        aside = {path: Path(hidden, str(number)) for number, path in enumerate(paths)}
+        for path in paths:
+            _prepare(home / path, update.files[path], aside[path])
+        for name, value in update.secrets.items():
+            _put_secret(secrets, name, value, Path(hidden, f"secret-{name}"), undo)
+        for path in paths:
+            _put_file(home, path, aside[path], undo)
+        sync_folder(home)
+        require_no_stop()
+        undo.pop_all()
+
+
+@contextmanager
+def _stops_deferred() -> Iterator[Callable[[], None]]:
+    """Hold back the signals that end a command. Yields a function that raises RefusedError if one is waiting."""
+
+    def require_no_stop() -> None:
+        if _STOPS & signal.sigpending():
+            raise RefusedError("the update was interrupted, and nothing was changed")
+
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, _STOPS)
+    try:
+        yield require_no_stop
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _require_unchanged(update: Update, secrets: Secrets) -> None:
+    """Raise RefusedError if a file or a secret is not the one that the update was planned for."""
+    home = secrets.folder.stacks_path / update.stack.name
+    present = {name: secrets.get(name) for name in secrets.names() if name in update.secrets}
+    for name, value in present.items():
+        if name not in update.old_secrets and value != update.secrets[name]:
+            advice = f"run `skep secret rm {name}` if nothing needs it"
+            raise RefusedError(f"the secret {name} exists, and differs from the project's file: {advice}")
+    files = {path: read_limited(home / path) if (home / path).is_file() else None for path in update.files}
+    if files != update.old_files or any(present.get(name) != value for name, value in update.old_secrets.items()):
+        raise RefusedError(f"{display_path(home)} or its secrets have changed in the meantime: run the command again")
+
+
+def _backup_of(aside: Path) -> Path:
+    return aside.with_suffix(".old")
+
+
+def _prepare(path: Path, content: bytes | None, aside: Path) -> None:
+    """Write a file's new and old content aside. An undo then needs no room on the disk."""
+    if content is not None:
+        write_atomically(aside, content, sync=True, mode=PUBLIC_MODE)
+    if path.is_file():
+        shutil.copy2(path, _backup_of(aside), follow_symlinks=False)
+
+
+def _put_secret(secrets: Secrets, name: str, value: bytes, backup: Path, undo: ExitStack) -> None:
+    path = secrets.path(name)
+    exists = path.exists()
+    if exists:
+        shutil.copy2(path, backup, follow_symlinks=False)
+    undo.callback(partial(backup.replace, path) if exists else partial(path.unlink, missing_ok=True))
+    undo.callback(_remove_empty, secrets.folder.secrets_path / "previous" / name, secrets.folder.secrets_path)
+    earlier = set(previous_files(secrets.folder, name))
+    undo.callback(_remove_previous, secrets, name, earlier)
+    secrets.put(name, value, replace=exists)
+
+
+def _remove_previous(secrets: Secrets, name: str, earlier: Collection[Path]) -> None:
+    """Remove the previous files of a secret, apart from the `earlier` ones."""
+    for path in set(previous_files(secrets.folder, name)).difference(earlier):
+        path.unlink()
+
+
+def _put_file(home: Path, name: str, aside: Path, undo: ExitStack) -> None:
+    path = home / name
+    backup = _backup_of(aside)
+    undo.callback(partial(_move, backup, path) if os.path.lexists(backup) else partial(_remove, path, home))
+    if aside.exists():
+        _move(aside, path)
+    else:
+        _remove(path, home)
+
+
+def _move(source: Path, path: Path) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    source.replace(path)
+
+
+def _remove(path: Path, top: Path) -> None:
+    if path.is_file():
+        path.unlink()
+    _remove_empty(path.parent, top)
+
+
+def _remove_empty(folder: Path, top: Path) -> None:
+    """Remove a folder and its parents below `top`, as far as they are empty. git would not keep them either."""
+    with suppress(OSError):
+        while folder != top:
+            folder.rmdir()
+            folder = folder.parent

@@ -1,8 +1,11 @@
 """Reads a draft as an install will, and checks that its services get the project's values."""
 
 import errno
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from functools import partial
+from typing import NoReturn
 
 from skep.installation.projects.draft import Draft
 from skep.model.defaults import Defaults
@@ -11,44 +14,75 @@ from skep.model.folder import SECRETS, STACKS, SUFFIX
 from skep.specs.compose.folder import FolderFiles, read_folder
 from skep.specs.compose.reader import Stack
 
+Changes = Mapping[str, bytes | None]
+"""The new contents of files, by their paths. None removes a file."""
+
 
 def read_draft(draft: Draft, defaults: Defaults) -> Stack:
-    """The stack that the draft's files give. Raises InvalidError."""
-    secrets = {f"{SECRETS}/{name}{SUFFIX}": value for name, value in draft.secrets.items()}
-    contents = {f"{STACKS}/{draft.name}/{path}": content for path, content in draft.files().items()}
-    contents |= dict.fromkeys(secrets, b"")
-    files = FolderFiles(partial(_read, contents), partial(_entries, contents), secrets.get, lambda _: "", defaults)
-    stacks, faults = read_folder(files, "")
-    if faults:
-        raise InvalidError(faults[draft.name])
-    stack = stacks[0].stack
+    """The stack that the draft's files give by themselves. Raises InvalidError."""
+    nothing = FolderFiles(_missing, _missing, lambda _: None, lambda _: "", defaults)
+    stack = read_changed(nothing, draft.name, draft.files(), draft.secrets)
     if changed := list(_changed_values(draft, stack)):
         raise InvalidError(changed)
     return stack
 
 
+def read_changed(folder: FolderFiles, name: str, files: Changes, secrets: Mapping[str, bytes]) -> Stack:
+    """One stack of a folder, as it would be with these files of its own, and these secrets. Raises InvalidError."""
+    values = {f"{SECRETS}/{secret}{SUFFIX}": value for secret, value in secrets.items()}
+    changes = {f"{STACKS}/{name}/{path}": content for path, content in files.items()} | dict.fromkeys(values, b"")
+    changed = replace(
+        folder,
+        read=partial(_read, folder, changes),
+        entries=lambda path: [name] if path == STACKS else _entries(folder, changes, path),
+        secret=lambda path: values[path] if path in values else folder.secret(path),
+        records={},
+    )
+    stacks, faults = read_folder(changed, "")
+    if faults:
+        raise InvalidError(faults[name])
+    return stacks[0].stack
+
+
 def _changed_values(draft: Draft, stack: Stack) -> Iterator[Fault]:
+    """In an update, the stack's own passwords may differ from those that the project's files have."""
+    kept = set(draft.passwords.values()) if draft.previous.exists else set()
     for name, service in draft.project.services.items():
         before = service.section("environment")
         after = stack.project.section("services", name, "environment")
         for variable, value in before.items():
-            if after.get(variable) != value:
+            if after.get(variable) != value and kept.isdisjoint(re.findall(r"\$\{(\w+)", after.at(variable).template)):
                 advice = "write its value without a reference to another file's variable"
                 yield before.at(variable).fault(f"{name} would get another {variable} than in the project: {advice}")
 
 
-def _read(contents: Mapping[str, bytes], path: str) -> bytes:
-    if path in contents:
-        return contents[path]
-    _entries(contents, path)
-    raise IsADirectoryError(errno.EISDIR, "it is a folder")
+def _missing(_path: str) -> NoReturn:
+    raise FileNotFoundError(errno.ENOENT, "no such file")
 
 
-def _entries(contents: Mapping[str, bytes], path: str) -> set[str]:
-    if path in contents:
+def _read(folder: FolderFiles, changes: Changes, path: str) -> bytes:
+    if (content := changes.get(path)) is not None:
+        return content
+    if _added_names(changes, path):
+        raise IsADirectoryError(errno.EISDIR, "it is a folder")
+    return _missing(path) if path in changes else folder.read(path)
+
+
+def _entries(folder: FolderFiles, changes: Changes, path: str) -> Collection[str]:
+    if changes.get(path) is not None:
         raise NotADirectoryError(errno.ENOTDIR, "it is a file")
+    added = _added_names(changes, path)
+    try:
+        present = _missing(path) if path in changes else folder.entries(path)
+    except OSError:
+        if not added:
+            raise
+        present = ()
+    return added.union(name for name in present if f"{path}/{name}" not in changes)
+
+
+def _added_names(changes: Changes, path: str) -> set[str]:
+    """The entries that the changes give a folder."""
     start = "" if path in ("", ".") else f"{path}/"
-    names = {file.removeprefix(start).partition("/")[0] for file in contents if file.startswith(start)}
-    if not names:
-        raise FileNotFoundError(errno.ENOENT, "no such file")
-    return names
+    added = (file for file, content in changes.items() if content is not None and file.startswith(start))
+    return {file.removeprefix(start).partition("/")[0] for file in added}

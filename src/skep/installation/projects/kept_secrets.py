@@ -1,0 +1,144 @@
+"""Compares a stack's secrets with the project's files. An update adds variables, and changes none."""
+
+import re
+import shlex
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from skep.installation.projects.draft import Draft, KeptSecret
+from skep.installation.projects.own_file import StackText
+from skep.installation.projects.project import ProjectFiles
+from skep.installation.projects.samples import committed_text, sample_marks
+from skep.model.folder import ENV_FILE, ENV_SECRET
+from skep.model.user_text import decode
+from skep.specs.compose.env_edits import EnvText, Line, LiteralText, decode_variables
+from skep.specs.compose.env_files import parse_dotenv
+from skep.specs.compose.password_texts import passwords_of
+from skep.specs.compose.report import Report
+
+
+@dataclass(slots=True)
+class SecretChanges:
+    """Collects the changes of one update.
+
+    old_words, new_words: the words in the copies of the Compose files, and in the project's own.
+    notes: the variables and secrets that are added. warnings: the differences that stay.
+    """
+
+    stack: str
+    old_words: Collection[str]
+    new_words: Collection[str]
+    notes: list[str] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+    def merged_dotenv(self, kept: KeptSecret | None, files: ProjectFiles, path: str) -> bytes:
+        """The stack's `.env` with the new variables of the project's. Raises InvalidError or RefusedError."""
+        file = files.relative(path)
+        local = EnvText(decode_variables(files.content(path), file), file)
+        values = _values(local)
+        committed = committed_text(path)
+        published = {word for name, value in values.items() for word in passwords_of(name, value) if word in committed}
+        marks = sample_marks(values, published)
+        marked = local.joined([*(line.text for line in local.lines), marks]).encode()
+        return self._merged(EnvText, "", kept or KeptSecret(b""), marked, file, files.is_ignored(path))
+
+    def merged_secrets(self, draft: Draft, absent: Collection[str]) -> dict[str, bytes]:
+        """The values that the draft's secrets get. `absent` are the files that this computer lacks."""
+        values = dict(draft.secrets)
+        generated = StackText(draft.generated_text().encode())
+        for name, local in draft.secrets.items():
+            if name.endswith(ENV_SECRET):
+                continue
+            file = draft.origins[name]
+            kept = draft.previous.secrets.get(name)
+            if kept is None:
+                values[name] = self._with_inherited(draft, generated, name)
+                self.notes.append(f"Encrypted {file} as the new secret {name}.")
+            elif file in absent:
+                values[name] = kept.value
+            elif kept.services:
+                is_ignored = draft.project.files.is_ignored(f"{draft.project.files.root}/{file}")
+                values[name] = self._merged(LiteralText, name, kept, local, file, is_ignored)
+            else:
+                values[name] = kept.value
+                self._compare_file(name, kept.value, local, f"{draft.project.files.root}/{file}")
+        return values
+
+    def _merged(
+        self, form: type[EnvText], secret: str, kept: KeptSecret, local: bytes, file: str, is_ignored: bool
+    ) -> bytes:
+        """A secret's variables with the new ones of its file. `secret` is empty for the stack's `.env`."""
+        ours = form(decode_variables(kept.value, secret or ENV_FILE), secret or ENV_FILE)
+        theirs = form(decode_variables(local, file), file)
+        new = [name for name in theirs.names() if name not in ours.names()]
+        removed = {
+            name for content in kept.earlier for name in re.findall(r"([\w.-]+)[ \t]*=", decode(content, "replace"))
+        }
+        taken = [name for name in new if name not in removed and (not is_ignored or self._is_newly_used(name))]
+        if left := [name for name in new if name not in taken]:
+            self.warnings.append(f"the stack lacks {', '.join(left)} of {file}. {self._advice(secret, left)}")
+        self._compare_variables(secret, _values(ours), _values(theirs), file)
+        if not taken:
+            return kept.value
+        self.notes.append(f"Added the new variables of {file}: {', '.join(taken)}.")
+        added = [line for line in theirs.lines if _belongs_to(line, taken)]
+        return ours.joined(line.text for line in (*ours.lines, *added)).encode()
+
+    def _is_newly_used(self, name: str) -> bool:
+        """Whether the Compose files have gained a variable. An ignored file also has a developer's own, like DEBUG."""
+        return name in self.new_words and name not in self.old_words
+
+    def _compare_variables(self, secret: str, ours: Mapping[str, str], theirs: Mapping[str, str], file: str) -> None:
+        if differing := [name for name, value in theirs.items() if ours.get(name, value) != value]:
+            fact = f"the stack keeps its own {', '.join(differing)}, although {file} has other values"
+            self.warnings.append(f"{fact}. {self._advice(secret, differing)}")
+
+    def _advice(self, secret: str, names: Sequence[str]) -> str:
+        flags = ["--file", secret] if secret else []
+        return f"To set a variable, run `{shlex.join(['skep', 'env', 'set', self.stack, *flags, names[0]])}`"
+
+    def _compare_file(self, secret: str, kept: bytes, local: bytes, path: str) -> None:
+        if kept != local:
+            command = f"skep secret set {secret} --replace --raw < {shlex.quote(path)}"
+            self.warnings.append(
+                f"the stack keeps its secret {secret}, although its file differs. To take that, run `{command}`"
+            )
+
+    def _with_inherited(self, draft: Draft, generated: StackText, name: str) -> bytes:
+        """A new secret's value. After the rename of an `env_file`, its variables keep the values of the old one."""
+        services = {
+            one for one in generated.names("services") if name in generated.secrets("services", one, "env_file")
+        }
+        inherited: dict[str, str] = {}
+        for old, kept in draft.previous.secrets.items():
+            if any(old not in generated.secrets("services", one, "env_file") for one in services & kept.services):
+                inherited |= _values(LiteralText(decode_variables(kept.value, old), old))
+        if not inherited:
+            return draft.secrets[name]
+        file = draft.origins[name]
+        text = LiteralText(decode_variables(draft.secrets[name], file), file)
+        self._compare_variables(name, inherited, _values(text), file)
+        return text.changed({one: inherited[one] for one in text.names() if one in inherited}).encode()
+
+
+def words_in(contents: Iterable[bytes]) -> set[str]:
+    """The words of Compose files that may be names of variables."""
+    return {word for content in contents for word in re.findall(r"\w+", decode(content, "replace"))}
+
+
+def as_dotenv(literal: bytes, secret: str) -> bytes:
+    """A secret that services read literally, with the quotes of a project's file. Raises InvalidError."""
+    return EnvText("", secret).changed(_values(LiteralText(decode_variables(literal, secret), secret))).encode()
+
+
+def _values(text: EnvText) -> dict[str, str]:
+    if isinstance(text, LiteralText):
+        return {line.name: line.text.removesuffix("\n").partition("=")[2] for line in text.lines if line.is_assignment}
+    values: dict[str, str] = {}
+    list(parse_dotenv("".join(line.text for line in text.lines), "", {}, values, Report(as_compose=True)))
+    return values
+
+
+def _belongs_to(line: Line, names: Collection[str]) -> bool:
+    """Whether a line sets one of these variables, or is a comment on it, as the mark of a sample password is."""
+    return line.name in names if line.name else any(word in names for word in line.text.split())

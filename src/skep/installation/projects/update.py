@@ -1,0 +1,231 @@
+"""Plans the update of a stack from its project: the files and secrets to write, or the questions that are open."""
+
+import posixpath
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from skep.installation.copies import NO_VERSION, Origin, digest_of, is_edited, version_of
+from skep.installation.projects.addition import make_draft
+from skep.installation.projects.changes import port_warnings, require_same_volumes, service_changes, volume_warnings
+from skep.installation.projects.decisions import decide
+from skep.installation.projects.differences import stack_warnings
+from skep.installation.projects.draft import STACK_FILE, Draft
+from skep.installation.projects.existing import Existing
+from skep.installation.projects.own_file import StackText, leftover_warnings, with_generated
+from skep.installation.projects.project import ProjectFiles
+from skep.installation.projects.questions import Answers, Question
+from skep.installation.projects.stand_ins import StandIns
+from skep.installation.projects.trial import Changes, read_changed, read_draft
+from skep.model.databases import is_within
+from skep.model.errors import Fault, InvalidError, RefusedError
+from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
+from skep.specs.compose.host import absolute
+from skep.specs.compose.reader import Stack
+from skep.specs.compose.shapes import EXTENSION
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """The changes of a stack, and the stack that they give.
+
+    files: by their paths in the stack's folder. old_files: the contents that they replace.
+    secrets: the new ones, and those that gain variables. old_secrets: the values of the latter.
+    services, notes: lines about the changed services, and about the secrets.
+    remarks: the warnings of the stack's reader that it did not have before.
+    """
+
+    stack: Stack
+    files: Changes = field(repr=False)
+    old_files: Changes = field(repr=False)
+    secrets: Mapping[str, bytes] = field(repr=False)
+    old_secrets: Mapping[str, bytes] = field(repr=False)
+    services: Sequence[str]
+    notes: Sequence[str]
+    warnings: Sequence[str]
+    remarks: Sequence[Fault]
+
+    @property
+    def has_changes(self) -> bool:
+        return bool(self.files or self.secrets)
+
+
+def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Update | list[Question]:
+    """The update, or the questions to answer first. Raises InvalidError or RefusedError."""
+    destination = existing.destination
+    answers = replace(_without_route(answers, existing), own_mounts=_own_mounts(existing))
+    stand_ins = StandIns(local, existing, answers)
+    decisions = decide(stand_ins.files(), existing.name, destination.defaults, answers, existing.answers)
+    if isinstance(decisions, list):
+        return decisions
+    draft = make_draft(decisions, destination, existing.previous)
+    read_draft(draft, destination.defaults)
+    _keep_record(draft, existing)
+    _keep_edited_copies(draft, existing, local)
+    old_secrets = _secret_values(existing)
+    merged = stand_ins.changes.merged_secrets(draft, stand_ins.absent)
+    secrets = {name: value for name, value in merged.items() if value != old_secrets.get(name)}
+    files = _changed_files(draft, existing)
+    stack = _read_updated(existing, files, secrets)
+    require_same_volumes(existing.stack, stack, existing.own_file)
+    warnings = [*_losses(draft, existing, stack), *stand_ins.changes.warnings, *draft.warnings]
+    known = {(warning.path, warning.message) for warning in existing.stack.warnings}
+    return Update(
+        stack,
+        files,
+        {path: existing.content(path) for path in files},
+        secrets,
+        {name: old_secrets[name] for name in secrets if name in old_secrets},
+        list(service_changes(existing.stack, stack)),
+        [*stand_ins.changes.notes, *_secret_notes(draft, sorted(stand_ins.absent))],
+        [*warnings, *stack_warnings(draft, stack, decisions)],
+        [warning for warning in stack.warnings if (warning.path, warning.message) not in known],
+    )
+
+
+def _without_route(answers: Answers, existing: Existing) -> Answers:
+    """Accept the route of the first `add`. Raises RefusedError for another one, since it is in the user's file."""
+    for name, service in existing.stack.project.section("services").items():
+        own = service.section(EXTENSION)
+        is_same = answers.domain in own.get("domain", ()) and answers.port in (0, own.get("port"))
+        if is_same and answers.service in ("", name):
+            return replace(answers, domain="", service="", port=0)
+    if answers.domain:
+        advice = f"write `domain` and `port` under the service's `{EXTENSION}` in {existing.label(existing.own_name)}"
+        raise RefusedError(f"an update changes no domain: {advice}")
+    return answers
+
+
+def _own_mounts(existing: Existing) -> dict[str, list[str]]:
+    """The targets of the mounts in the user's file, by service."""
+    return {
+        name: [mount.get("target", "") for mount in service.get("volumes", ()) if mount.place.file == existing.own_file]
+        for name, service in existing.stack.project.section("services").items()
+    }
+
+
+def _keep_record(draft: Draft, existing: Existing) -> None:
+    """Remember the secrets that the project no longer needs too, since it may return to them."""
+    kept = {name: secret.file for name, secret in existing.previous.secrets.items() if secret.file}
+    secrets = dict(sorted({**kept, **draft.record.secrets}.items()))
+    draft.record = replace(draft.record, secrets=secrets, had_one_layer=existing.record.had_one_layer)
+
+
+def _keep_edited_copies(draft: Draft, existing: Existing, local: ProjectFiles) -> None:
+    """Leave the files that the user has edited as they are, and as outdated as they are. Raises RefusedError."""
+    for place, origin in draft.copied_from.items():
+        path = absolute(draft.directory, origin.original)
+        old = existing.origins.get(place)
+        if old is None:
+            _require_unedited(place, origin, existing)
+        elif place in existing.edited:
+            if existing.in_project(old) != local.relative(path):
+                raise RefusedError(_lost_edits(place, existing))
+            draft.copies[place] = existing.previous.copies[place]
+            draft.copied_from[place] = replace(old, original=origin.original)
+            _keep_version(draft, place, existing, local.content(path) if local.below(path) is None else None)
+    originals = {local.relative(absolute(draft.directory, one.original)) for one in draft.copied_from.values()}
+    for place in sorted(existing.edited.difference(draft.copies)):
+        old = existing.origins[place]
+        if old.is_included or existing.in_project(old) in originals:
+            raise RefusedError(_lost_edits(place, existing))
+        draft.warnings.append(f"{existing.label(place)} stays, since it has edits, but it is no copy any more")
+
+
+def _require_unedited(place: str, origin: Origin, existing: Existing) -> None:
+    """Raise RefusedError if a new copy would replace a file of the user's."""
+    home = existing.destination.directory
+    if existing.content(place) is not None and is_edited(
+        Path(home, place), origin, Path(absolute(home, origin.original))
+    ):
+        advice = "move it away, or make it equal to that file, and run the command again"
+        raise RefusedError(f"{existing.label(place)} would be overwritten by the project's file of that name: {advice}")
+
+
+def _lost_edits(place: str, existing: Existing) -> str:
+    advice = f"move them to {existing.own_name} or to the project, restore the copy, and run the command again"
+    return f"{existing.label(place)} has edits, and another file would take its place: {advice}"
+
+
+def _keep_version(draft: Draft, place: str, existing: Existing, original: bytes | None) -> None:
+    """Record the version that an edited copy was made from, and warn if the project has a later one."""
+    if original is None:
+        return
+    origin = draft.copied_from[place]
+    is_current = digest_of(original) in (origin.copied, origin.reviewed)
+    version = digest_of(original)
+    if place in draft.record.versions:
+        version = version_of(original)
+        is_current = is_current or version in (existing.record.versions.get(place), origin.reviewed)
+        recorded = version if is_current else existing.record.versions.get(place, NO_VERSION)
+        passwords = {**existing.record.passwords, **draft.record.passwords}
+        draft.record = replace(draft.record, versions={**draft.record.versions, place: recorded}, passwords=passwords)
+    if not is_current:
+        copy = existing.label(place)
+        command = shlex.join(["diff", "-u", copy, absolute(draft.directory, origin.original)])
+        draft.warnings.append(
+            f"{copy} has edits, so it is NOT updated, although its original has changed. See `{command}`. "
+            f"Move the edits to {existing.own_name}, delete the copy, and run the command again. Or change it by "
+            f'hand, and set its "reviewed" to "{version}" in {existing.label(COPIES_FILE)}'
+        )
+
+
+def _secret_values(existing: Existing) -> dict[str, bytes]:
+    values = {name: kept.value for name, kept in existing.previous.secrets.items()}
+    return values | ({existing.name + ENV_SECRET: existing.dotenv.value} if existing.dotenv else {})
+
+
+def _changed_files(draft: Draft, existing: Existing) -> dict[str, bytes | None]:
+    """The files to write and to remove. Raises RefusedError."""
+    wanted: dict[str, bytes | None] = dict.fromkeys([*_stale_copies(draft, existing), COPIES_FILE])
+    wanted |= {path: content for path, content in draft.files().items() if path != STACK_FILE}
+    if existing.record.had_one_layer and GENERATED_FILE not in existing.own.paths("include"):
+        wanted[existing.own_name] = with_generated(existing.own, existing.label(existing.own_name))
+    return {path: content for path, content in wanted.items() if content != existing.content(path)}
+
+
+def _stale_copies(draft: Draft, existing: Existing) -> Iterator[str]:
+    """The unedited copies that the project no longer needs, and that the user's file does not name."""
+    named = set(existing.own.paths()).difference(existing.own.included_copies())
+    folders = [path for path in named if not any(is_within(place, path) for place in draft.copies)]
+    for place in existing.origins:
+        is_named = any(is_within(place, path) for path in folders)
+        if place not in draft.copies and place not in existing.edited and not is_named:
+            yield place
+
+
+def _read_updated(existing: Existing, files: Changes, secrets: Mapping[str, bytes]) -> Stack:
+    """The stack after the update, with the user's file. Raises RefusedError."""
+    if existing.has_plain_dotenv and existing.name + ENV_SECRET in secrets:
+        advice = f"run `skep secret encrypt-env {existing.name}` first"
+        raise RefusedError(f"the stack gains variables, and {existing.label(ENV_FILE)} is not encrypted: {advice}")
+    own_file = existing.label(existing.own_name)
+    try:
+        stack = read_changed(existing.folder, existing.name, files, secrets)
+    except InvalidError as error:
+        advice = f"Nothing was written, since {own_file} does not suit the project any more. Correct that file first."
+        raise RefusedError("\n".join([*map(str, error.faults), advice])) from error
+    if f"{STACKS}/{existing.name}/{GENERATED_FILE}" not in stack.files:
+        raise RefusedError(f"an update would have no effect: add ./{GENERATED_FILE} to the `include` of {own_file}")
+    return stack
+
+
+def _losses(draft: Draft, existing: Existing, stack: Stack) -> Iterator[str]:
+    """The warnings about data, routes and changes that the updated stack may lose."""
+    own_file = existing.label(existing.own_name)
+    yield from volume_warnings(existing.stack, stack)
+    yield from port_warnings(draft.project, stack, own_file)
+    for file in sorted(existing.stack.files - stack.files):
+        name = posixpath.splitext(posixpath.basename(file))[0]
+        if name in existing.previous.secrets:
+            yield f"the stack no longer reads the secret {name}, which stays in the folder"
+    if existing.record.had_one_layer:
+        yield from leftover_warnings(existing.own, StackText(draft.generated_text().encode()), own_file)
+
+
+def _secret_notes(draft: Draft, absent: Sequence[str]) -> Iterator[str]:
+    if new := sorted(set(draft.passwords.values()).difference(draft.previous.passwords.values())):
+        yield f"Passwords of the copies are now the encrypted variables {', '.join(new)}."
+    if absent:
+        yield f"The stack keeps its secrets for the files that this copy of the project lacks: {', '.join(absent)}."
