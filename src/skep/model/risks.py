@@ -57,7 +57,7 @@ class RiskKind(Enum):
     """A service has other such files: they are probably a cache, or the deploy keeps their container."""
     ANONYMOUS_FILES_UNCHECKED = auto()
     GUARDED_DATABASE_LOST = auto()
-    """A service with `unsaved: block` loses a database that is in none of its volumes."""
+    """A guarded service, such as one with `unsaved: block`, loses a database that is in none of its volumes."""
     DATABASE_LOST = auto()
     """Any other service loses such a database."""
     COMPOSE_RULES = auto()

@@ -157,20 +157,20 @@ class StackRisks:
         layers of guarded services are searched in the background, and only the check that `is_last` waits for that.
         """
         mounts = self.data.mounts
-        changed = {*_changed_services(survey)}
         pruned = survey.pruned()
+        changed = {*_changed_services(survey), *pruned}
         is_push = options.road_of(survey.spec.name) is Road.PUSH
         may_move = is_push or options.resolve
         guarded = {spec.name for spec in survey.workloads if unsaved_of(spec) == "block"}
         guarded = guarded if may_move or survey.spec.resolve_image == "always" else guarded & changed
         guarded |= {spec.name for spec in survey.deployed() if unsaved_of(spec) == "block" and spec.name in pruned}
         is_thorough = may_move or mounts.has_found_files
-        names = {*changed, *guarded, *(pruned if mounts.has_found_files else ())}
-        names |= {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services}
+        names = {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services}
+        names |= changed | guarded
         look = mounts.look if is_push else mounts.for_request
 
         def is_wanted(container: LiveContainer, known: Sequence[AnonymousMount] | None) -> bool:
-            if is_last or container.service.name in pruned:
+            if is_last:
                 return False
             return may_have_data(container, known) if container.service.name in changed else container.has_data
 
@@ -199,7 +199,13 @@ class StackRisks:
 
 def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:
     road = Road.RECOVERY if survey.rollback else options.road_of(survey.spec.name)
-    return Acceptance(road, adopts=bool(survey.unmanaged()), pulls=options.resolve, skips_backup=options.no_backup)
+    return Acceptance(
+        road,
+        adopts=bool(survey.unmanaged()),
+        pulls=options.resolve,
+        skips_backup=options.no_backup,
+        prunes=road is Road.INSTALL and bool(survey.pruned()),
+    )
 
 
 def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:

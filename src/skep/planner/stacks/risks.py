@@ -52,6 +52,7 @@ class Acceptance:
     adopts: bool = False
     pulls: bool = False
     skips_backup: bool = False
+    prunes: bool = False
 
     def advice(self, stacks: Iterable[str]) -> str:
         """The sentence with the commands for these stacks, without its full stop."""
@@ -61,7 +62,13 @@ class Acceptance:
 
     def _command(self, stack: str) -> str:
         return suggest.deploy_by_hand(
-            SiteKind.FOLDER, stack, pull=self.pulls, wait=True, adopt=self.adopts, no_backup=self.skips_backup
+            SiteKind.FOLDER,
+            stack,
+            pull=self.pulls,
+            wait=True,
+            prune=self.prunes,
+            adopt=self.adopts,
+            no_backup=self.skips_backup,
         )
 
 

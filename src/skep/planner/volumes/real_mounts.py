@@ -295,11 +295,17 @@ def _database_risks(found: UnsavedDatabases, spec: WorkloadSpec, *, is_replaced:
 
 def removal_risks(report: MountReport, service: str) -> Iterator[Risk]:
     """The risks of removing a service. Its named volumes stay, so a user expects its data to stay too."""
-    for found in report.of(service).databases:
-        kind = RiskKind.GUARDED_DATABASE_LOST if found.container.unsaved == "block" else RiskKind.DATABASE_LOST
-        yield Risk(
-            kind, f"removing {service} deletes {found.subject}. To keep the data, keep the service, and {found.remedy}"
-        )
+    own = report.of(service)
+    for files in own.files:
+        loss = f"removing {service} deletes {files.subject}"
+        if isinstance(files, UnsavedDatabases):
+            kind = RiskKind.GUARDED_DATABASE_LOST if files.is_guarded else RiskKind.DATABASE_LOST
+            yield Risk(kind, f"{loss}. To keep the data, put the service back into the file, and {files.remedy}")
+        elif files.is_guarded:
+            yield Risk(RiskKind.ANONYMOUS_FILES_LOST, f"{loss}: {files.remedy}")
+        else:
+            yield Risk(RiskKind.ANONYMOUS_FILES, loss)
+    yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)
 
 
 def with_files(effect: DrainEffectView, node: Node, report: MountReport) -> DrainEffectView:
