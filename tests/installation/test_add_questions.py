@@ -174,3 +174,23 @@ def test_an_external_network_is_named_and_the_advice_replaces_it(site, definitio
 def test_a_volume_that_only_shielded_packages_goes_with_the_code(site):
     site.added(compose("web: {build: ., volumes: ['.:/app', /app/node_modules, /app/media, /vendor]}"), *CODE)
     assert site.volumes() == {"/app/media": None, "/vendor": None}
+
+
+@pytest.mark.parametrize(
+    ("mount", "name", "content", "advice"),
+    [
+        ("./init.sql:/docker-entrypoint-initdb.d/init.sql", "init.sql", "", "run `gzip` on it"),
+        ("./a.bin:/a.bin", "a.bin", "", "To put it into the image"),
+        ("./a.db:/app/a.db", "a.db", SQLITE, "Pass --mount a.db=code, keep the database in a folder of its own"),
+    ],
+)
+def test_a_large_mounted_file_is_refused_with_a_way_out(site, mount, name, content, advice):
+    files = compose(f"web: {{image: app, volumes: ['{mount}']}}") | {name: content + "x" * 2**20 + "x"}
+    assert advice in site.refused(files)
+
+
+@pytest.mark.slow
+def test_settings_that_the_server_would_refuse_are_refused(site):
+    files = compose("web: {image: app, volumes: ['./conf:/conf:ro']}")
+    files |= {f"conf/{number}.bin": f"\0{number}" + "x" * 900_000 for number in range(15)}
+    assert "MiB" in site.refused(files, "--mount", "conf=settings")

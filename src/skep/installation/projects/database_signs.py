@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.containers import Container, target_of
 from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
-from skep.model.database_images import has_official_layout, is_data_store, server_in
+from skep.model.database_images import has_official_layout, is_database_server, server_in
 from skep.model.databases import POSTGRES_HOME, DataFolder, data_folder, is_within
 from skep.model.images import repository
 
@@ -65,7 +65,7 @@ def server_folder(container: Container) -> DataFolder | None:
     """The folder of the database server that a service runs, or None if it runs none. Its path may be empty."""
     service = container.service
     words = [*service.get("entrypoint", ()), *service.get("command", ())]
-    if not container.image or not _is_database_server(container.image) or _is_client(" ".join(words)):
+    if not container.image or not is_database_server(container.image) or _is_client(" ".join(words)):
         return None
     server = server_in(container.image)
     is_official = bool(_OFFICIAL.fullmatch(repository(container.image)))
@@ -77,10 +77,6 @@ def server_folder(container: Container) -> DataFolder | None:
     if server == "mongo" and is_official and not any(word.startswith(("--dbpath", "--config", "-f")) for word in words):
         return DataFolder(_MONGO_DATA, _MONGO_DATA, is_certain=True)
     return DataFolder("", "", is_certain=False)
-
-
-def _is_database_server(image: str) -> bool:
-    return is_data_store(image) and not re.search(r"redis|valkey|keydb|memcached", repository(image))
 
 
 def _is_client(command: str) -> bool:

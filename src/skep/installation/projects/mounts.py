@@ -1,7 +1,9 @@
 """Decides what becomes of the paths that a project's services mount."""
 
+import errno
 import posixpath
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -19,7 +21,7 @@ from skep.model.paths import path_key
 from skep.model.user_text import printable
 from skep.specs.compose.host import absolute
 from skep.specs.compose.mounts import RELATIVE
-from skep.specs.compose.paths import SETTINGS_MAX, SQLITE
+from skep.specs.compose.paths import SETTINGS_MAX, large_file_fault
 from skep.specs.compose.shapes import Section
 
 Kinds = Mapping[str, MountKind]
@@ -28,6 +30,8 @@ Kinds = Mapping[str, MountKind]
 _MEANINGS = "Is it code (the mount is dropped), settings (copied, read-only) or data (an empty volume)?"
 _VARIABLE = re.compile(r"\$\{[^}]*\}")
 _BUILT_FOLDERS = ("node_modules", "vendor", ".venv", "venv", ".next", ".nuxt", "deps", "_build")
+_BAD_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+"""A control character, or a byte of a file name that is not UTF-8."""
 _SHORT_KEYS = {"type", "source", "target", "read_only"}
 
 
@@ -186,8 +190,8 @@ def _dotenv_entries(draft: Draft, service: str, mount: Section) -> list[object]:
 
 
 def _is_kept_from_git(project: Project, path: str, content: bytes) -> bool:
-    """Whether a file has settings that git ignores. A script must stay executable, and a database is to be refused."""
-    return bool(content) and not content.startswith((b"#!", SQLITE)) and project.files.is_ignored(path)
+    """Whether a file has settings that git ignores. A script must stay executable."""
+    return bool(content) and not content.startswith(b"#!") and project.files.is_ignored(path)
 
 
 def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> list[object]:
@@ -198,8 +202,8 @@ def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> 
     entries: list[object] = []
     has_copies = False
     for path in paths:
-        content = _settings_content(project, path)
         target = posixpath.normpath(posixpath.join(mount.get("target", ""), posixpath.relpath(path, mount["source"])))
+        content = _settings_content(project, service, mount, path, target)
         is_secret = is_confidential(project, path, content, target) or _is_kept_from_git(project, path, content)
         if not (is_secret or needs_secret(draft, path, content)):
             draft.copy(path, content)
@@ -212,12 +216,26 @@ def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> 
     return [_read_only_entry(draft, mount) if is_folder else _entry(draft, mount), *entries]
 
 
-def _settings_content(project: Project, path: str) -> bytes:
-    """The bytes of a mounted file. Raises RefusedError."""
-    name = project.files.relative(path)
-    if not name.isprintable():
+def _settings_content(project: Project, service: str, mount: Section, path: str, target: str) -> bytes:
+    """The bytes of the file `path` of a mount. Raises RefusedError."""
+    files = project.files
+    name = files.relative(path)
+    source = files.relative(mount["source"])
+    if _BAD_CHARACTER.search(name):
         raise RefusedError(f"the name of {printable(name)} is not UTF-8, or has a control character: rename that file")
-    return project.files.content(path)
+    if files.is_sqlite(path):
+        drop = shlex.join([Flag.MOUNT, f"{source}={MountKind.CODE if name == source else MountKind.DATA}"])
+        folder = f", keep the database in a folder of its own, and name that with {Flag.DATA}" if name == source else ""
+        raise RefusedError(f"{name} is an SQLite database, whose copy would keep no change. Pass {drop}{folder}")
+    try:
+        return files.read(path)
+    except OSError as error:
+        if error.errno != errno.EFBIG:
+            raise RefusedError(f"can't read {name}: {error.strerror}") from error
+        fault = large_file_fault(
+            f"./{name}", target, project.services[service], "" if name == source else f"./{source}"
+        )
+        raise RefusedError(f"{name} {fault}. Make that change in the project") from error
 
 
 def _read_only_entry(draft: Draft, mount: Section) -> object:
