@@ -46,7 +46,11 @@ PARTS = (
     Part("installation", "The folder, its secrets, and skep install", "installation"),
     Part("source", "Deploys from git", "source planner/source contract/test_source.py"),
     Part("releases", "Rollouts, rollbacks, images and drift"),
-    Part("stacks", "Stack files and their deploys", "specs/compose planner/stacks contract/test_url_probes.py"),
+    Part(
+        "stacks",
+        "Stack files and their deploys",
+        "specs/compose planner/stacks contract/test_url_probes.py contract/test_templates.py",
+    ),
     Part("runs", "Runs and schedules", "planner/runs"),
     Part(
         "data", "Pins, backups, restores and moves", "planner/backups contract/test_restic*.py contract/test_freezer.py"

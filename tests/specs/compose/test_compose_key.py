@@ -96,7 +96,7 @@ def test_data_in_an_absolute_path_is_named_as_unsaved() -> None:
 def test_an_optional_service_of_another_profile_gets_one_warning() -> None:
     text = web("depends_on: {extra: {condition: service_started, required: false}}")
     stack = read(text + "  extra: {image: extra, profiles: [more]}\n" + KEY)
-    assert messages(stack) == ["the service is left out; enable it with COMPOSE_PROFILES in .env"]
+    assert messages(stack) == ["left out by their `profiles`: extra. To enable one, use COMPOSE_PROFILES in .env"]
 
 
 def test_tmpfs_and_shm_size_become_mounts() -> None:

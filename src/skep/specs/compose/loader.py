@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
 from skep.specs.compose import compose_key, plain_passwords, schedules, sops
+from skep.specs.compose.compose_behaviour import report_left_out
 from skep.specs.compose.env_files import (
     differences,
     note_values,
@@ -25,9 +26,6 @@ from skep.specs.compose.yaml_tree import Node, parse
 
 CHAIN_MAX = 32
 """The longest chain of `include` or `extends`."""
-
-OFF = "off"
-"""The profile that skep advises for a service that should not run. It gets no warning."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,11 +223,10 @@ class Loader:
             ours = document.setdefault(kind, Section(document.place))
             for name, definition in included.section(kind).items():
                 place = definition.place
+                is_replaced = kind != "services" and name in ours.replaced and self._report.has_compose_key
                 if name not in ours:
                     ours.put(name, definition, place)
-                elif ours[name] == definition:
-                    continue
-                elif kind != "services" and name in ours.replaced and self._report.has_compose_key:
+                elif ours[name] == definition or is_replaced:
                     continue
                 elif name in overrides.get(kind, ()):
                     overrides[kind].remove(name)
@@ -303,9 +300,7 @@ class Loader:
         for profile in sorted(self._profiles - known - {"*"}):
             self._report.warn(Place(), f"no service has the profile {profile}{self._report.suggest(profile, known)}")
         disabled = {name: service for name, service in services.items() if not self._is_enabled(service)}
-        switch = "COMPOSE_PROFILES in .env" if self._report.is_folder else "--profile"
-        for service in (service for service in disabled.values() if service["profiles"] != [OFF]):
-            self._report.warn(service.at("profiles"), f"the service is left out; enable it with {switch}")
+        report_left_out(disabled, self._report)
         project.update(services=services.without(*disabled), disabled=Section(services.place, **disabled))
 
 
