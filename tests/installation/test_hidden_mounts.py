@@ -11,6 +11,7 @@ import pytest
 from skep.installation.copies import Origin, digest_of, encode_origins
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks
+from tests.cli.shell import run_skep
 from tests.installation.folders import make_folder, use_home
 
 HOME = Path("stacks/shop")
@@ -110,6 +111,25 @@ def test_code_that_add_dropped_never_warns(secrets: Secrets) -> None:
     assert warnings(secrets) == []
 
 
+def test_the_committed_copy_tells_dropped_code_from_new_paths(secrets: Secrets) -> None:
+    added_by_0_7(secrets)
+    identity = ("-c", "user.name=Ann", "-c", "user.email=ann@example.org")
+    for arguments in (["init", "-q"], ["add", "stacks"], [*identity, "commit", "-qm", "Add shop"]):
+        subprocess.run(["git", *arguments], check=True)
+    shutil.rmtree(PROJECT / ".git")
+    track("uploads")
+    edit("data:/data,", "data:/data, ./uploads:/uploads,", COPY)
+    [warning] = warnings(secrets)
+    assert "writes in /uploads" in warning
+
+
+def test_a_path_that_another_service_keeps_is_no_code(secrets: Secrets) -> None:
+    added_by_0_7(secrets)
+    edit("services:", "services:\n  other: {image: other, restart: always, volumes: [./src:/src]}")
+    [warning] = warnings(secrets)
+    assert "writes in /app" in warning
+
+
 def test_reset_removes_mounts_on_purpose(secrets: Secrets) -> None:
     added_by_0_7(secrets, "media:/media")
     edit("volumes: !override", "volumes: !reset")
@@ -144,6 +164,26 @@ def test_the_advice_names_the_layer_that_hides_a_mount(secrets: Secrets) -> None
     [warning] = warnings(secrets)
     assert "writes in /uploads" in warning
     assert "compose.yaml:3 hides this mount. Delete that list" in warning
+
+
+def test_an_update_brings_the_entries_that_a_cp_left_hidden(secrets: Secrets) -> None:
+    first = ORIGINAL.format(mounts="", files="").replace("image: web:1", "build: .").replace("./certs:/certs, ", "")
+    write(
+        PROJECT, {"compose.yaml": first, "src/main.py": "code", "web.env": "A=1", "Dockerfile": "FROM a\nCOPY src /app"}
+    )
+    assert run_skep("add", "shop", str(PROJECT), "--mount", "src=code", "--data", "none").code == 0
+    assert "!override" not in str(warnings(secrets))
+    later = first.replace("data:/data,", "data:/data, media:/media,").replace("web.env,", "web.env, mail.env")
+    write(PROJECT, {"compose.yaml": later, "mail.env": "B=2"})
+    COPY.write_text(later)
+    assert str(warnings(secrets)).count("Run `skep add shop --update`") == 2
+    assert run_skep("add", "shop", "--update").code == 0
+    assert "!override" not in str(warnings(secrets))
+    service = read_stacks(secrets.folder, secrets)[0].stack.project["services"]["web"]
+    assert ([mount["target"] for mount in service["volumes"]], service["environment"]["B"]) == (
+        ["/data", "/media"],
+        "2",
+    )
 
 
 def built(secrets: Secrets, dockerfile: str, mount: str, volume: object = None) -> list[str]:

@@ -111,6 +111,18 @@ def test_nested_aliases_are_never_expanded() -> None:
     assert "[" not in repr(root.value["a1"])
 
 
+def test_add_expands_no_aliases_in_expose() -> None:
+    lines = ["x-0: &a0 [80]", *(f"x-{at + 1}: &a{at + 1} [{f'*a{at}, ' * 9}]" for at in range(12))]
+    text = "\n".join([*lines, "services: {web: {image: web, expose: [*a12, 8000]}}"])
+    write("../../shop", {"compose.yaml": text.encode()})
+    assert run_skep("add", "shop", "../shop", "--domain", "shop.example.org").code == 0
+
+
+def test_add_names_a_way_for_a_large_init_script() -> None:
+    write("../../shop", {"init.sql": ROWS}, volumes=[INIT])
+    assert "run `gzip` on it" in run_skep("add", "shop", "../shop").err
+
+
 def test_a_change_reads_again_only_the_stacks_that_use_the_file(secrets: Secrets) -> None:
     write("a", environment={"A": "${A:-0}"})
     write("b", env_file=[{"path": "../a/.env", "required": False}])

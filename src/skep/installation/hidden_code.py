@@ -26,6 +26,9 @@ from skep.specs.compose.shapes import EXTENSION, Section
 from skep.system.files import read_limited
 from skep.system.folders import local_path
 
+_COMMITS_MAX = 50
+"""The versions of a copy that are searched for the one of `skep add`. Each costs a call of git."""
+
 
 def with_hidden_code_warnings(stack: Stack, root: Path) -> Stack:
     """Add the warnings about a stack's mounts. `root` is the installation's folder."""
@@ -109,13 +112,15 @@ def _image_warning(mount: Section) -> Fault:
 def _is_new_data(path: HiddenPath, root: Path) -> bool:
     """Whether a hidden mount is none that `skep add` has dropped as code.
 
-    A copy that is still as `add` wrote it has only such mounts. In a later version, code is what the project's git has.
+    The copy as `add` wrote it has only such mounts. If that version is lost, code is what the project's git has.
     """
     home = root / STACKS / path.folder
     origins = read_origins(home)
     origin = origins.get(path.file)
     if origin is None or _digest_at(home / path.file) == origin.copied:
         return False
+    if first := _committed_version(home / path.file, origin.copied):
+        return not all(text in first for text in path.texts)
     # The paths of several merged files all begin at the first one.
     folders = {local_path(home, one.original).parent for one in origins.values() if one.is_included or one is origin}
     present = list(filter(os.path.isdir, folders))
@@ -127,6 +132,13 @@ def _digest_at(path: Path) -> str:
         return digest_of(read_limited(path))
     except OSError:
         return ""
+
+
+def _committed_version(copy: Path, digest: str) -> str:
+    """The text with this digest among a file's last commits in the installation's git, or ""."""
+    commits = git_output(copy.parent, "log", f"--max-count={_COMMITS_MAX}", "--format=%H", "--", f"./{copy.name}")
+    texts = (git_output(copy.parent, "show", f"{commit}:./{copy.name}") or "" for commit in (commits or "").split())
+    return next((text for text in texts if digest_of(os.fsencode(text)) == digest), "")
 
 
 def _is_code(project: Path, written: str) -> bool:

@@ -49,12 +49,14 @@ class HiddenPath:
     """A hidden mount of a `./path`. It may be code that `skep add` has dropped, which only the project can tell.
 
     folder: the name of the stack's folder. file: the file with the mount, by its path in that folder.
-    written: the mount's source. warning: applies unless it is such code.
+    written: the mount's source. texts: its source and target as the file has them, with their variables.
+    warning: applies unless it is such code.
     """
 
     folder: str
     file: str
     written: str
+    texts: tuple[str, ...]
     warning: Fault
 
 
@@ -96,12 +98,18 @@ class _Check:
             disposable = f"`{key}: {{x-skep: {{disposable: true}}}}`"
             message += f". To leave it out, add {disposable} to the top-level `volumes`"
         is_over_answers = GENERATED_FILE in self._names and not self._is_generated(hider)
-        if RELATIVE not in mount or is_over_answers:
+        if RELATIVE not in mount or is_over_answers or self._is_mounted(mount["source"]):
             self._report.warn(mount.place, message)
         else:
             warning = self._report.encrypted.removed_from(mount.place.fault(message))
             folder = posixpath.basename(self._home)
-            self.doubtful.append(HiddenPath(folder, self._in_folder(mount.place), mount[RELATIVE], warning))
+            file = self._in_folder(mount.place)
+            self.doubtful.append(HiddenPath(folder, file, mount[RELATIVE], _texts(mount), warning))
+
+    def _is_mounted(self, source: str) -> bool:
+        """Whether a service has kept this path. `skep add` drops code from all services."""
+        services = self._project.section("services").values()
+        return any(mount.get("source") == source for service in services for mount in service.get("volumes", ()))
 
     def env_files(self, service: str, hidden: Sequence[Section], read: Sequence[Section]) -> None:
         """Warn of the replaced env files that nothing stands in for. An empty list is never the work of `skep add`."""
@@ -134,6 +142,12 @@ class _Check:
 
     def _in_folder(self, place: Place) -> str:
         return posixpath.relpath(absolute(self._host.directory, place.file), self._home)
+
+
+def _texts(mount: Section) -> tuple[str, ...]:
+    if not mount.places:
+        return (mount.place.template or f"{mount[RELATIVE]}:{mount['target']}",)
+    return mount.at("source").template or mount[RELATIVE], mount.at("target").template or mount["target"]
 
 
 def _may_hold_data(mount: Section) -> bool:
