@@ -63,11 +63,35 @@ def test_one_variable_changes_both_sides_and_no_login(secrets: Secrets) -> None:
 
 
 def test_samples_are_named_last_and_until_they_change(secrets: Secrets) -> None:
-    assert "knows ADMIN_PASSWORD, POSTGRES_PASSWORD." in add({"compose.yaml": FEEDS}).err
+    assert "knows ADMIN_PASSWORD, POSTGRES_PASSWORD." in add({"compose.yaml": FEEDS}).err.splitlines()[-1]
     set_variables("POSTGRES_PASSWORD=new")
     assert samples(secrets).endswith("`skep env set shop ADMIN_PASSWORD`")
     set_variables("ADMIN_PASSWORD=new")
     assert not samples(secrets)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        FEEDS,
+        FEEDS.replace("hunter2", "other"),
+        FEEDS.replace("web:", "app:").replace("  db:", "  postgres:"),
+        FEEDS.replace("  db:", "  job: {image: feeds, environment: {DB_PASS: hunter2}}\n  db:"),
+        FEEDS.replace("hunter2}", "'${PW:-hunter2}'}"),
+    ],
+)
+def test_an_update_keeps_the_chosen_passwords_on_all_sides(secrets: Secrets, text: str) -> None:
+    added(secrets, {"compose.yaml": FEEDS})
+    set_variables("POSTGRES_PASSWORD=chosen", "ADMIN_PASSWORD=login")
+    before = secrets.get("shop@env")
+    Path("../shop/compose.yaml").write_text(text)
+    result = run_skep("add", "shop", "--update")
+    assert result.code == 0, result.err
+    assert secrets.get("shop@env") == before
+    services = read(secrets).project["services"].values()
+    values = {value for one in services for value in one["environment"].values()}
+    assert values == {"postgres://feeds:chosen@db/feeds", "login", "feeds", "chosen"}
+    assert ("keeps its own" in result.err) == ("other" in text)
 
 
 def test_a_password_that_only_the_database_gets_has_other_advice(secrets: Secrets) -> None:

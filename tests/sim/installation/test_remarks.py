@@ -45,10 +45,13 @@ def first_remarks(roads: Roads, *, is_rebuild: bool = False) -> list[str]:
 
 def test_a_first_plan_describes_releases_and_backups(roads: Roads) -> None:
     write(roads, {"build": "."})
-    gap, schedule, content, drill = first_remarks(roads)
+    gap, schedule = first_remarks(roads)
     assert "can lose requests" in gap
     assert "is backed up to offsite every day" in schedule
-    assert {gap, content, drill} <= {*remarks(roads.laptop.plan())}
+    assert "A drill runs" in schedule
+    told = remarks(roads.laptop.plan())
+    assert gap in told
+    assert any("a drill" in remark.lower() for remark in told)
     assert not first_remarks(roads, is_rebuild=True)
 
 

@@ -12,6 +12,7 @@ from itertools import chain, count
 
 from skep.installation.projects.draft import Draft
 from skep.model.user_text import decode
+from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.env_files import DOTENV_ENTRY
 from skep.specs.compose.password_texts import is_for_database, is_for_login, is_password_variable
 from skep.specs.compose.written_passwords import ComposeText, WrittenPassword
@@ -73,7 +74,8 @@ def replace_passwords(draft: Draft, variables: Mapping[str, str]) -> Replacement
     chooser = _Chooser(uses, variables, _taken_names(draft, files), draft.previous.passwords)
     chosen = chooser.choose()
     draft.passwords = {use.position: chosen[use] for use in uses}
-    if differing := sorted(chooser.differing()):
+    dotenv = decode(project.texts.get(project.dotenv, b"")).replace("\r\n", "\n")
+    if differing := sorted(chooser.differing(dotenv)):
         draft.warnings.append(f"the stack keeps its own {', '.join(differing)}: the project's files have other values")
     texts = {}
     for path in dict.fromkeys(use.path for use in uses):
@@ -151,15 +153,17 @@ class _Chooser:
             kept = {use: name for use in group if (name := self._chosen.get(use) or self._recorded_name(use))}
             shared = next(iter(kept.values()), "") or self._equal_variable(key) or self._new_name(group)
             for use in group:
-                name = self._chosen[use] = kept.get(use, shared)
+                name = kept.get(use, shared)
+                self._chosen[use] = name
                 if name not in self._variables:
                     self.added.setdefault(name, use.value)
         return self._chosen
 
-    def differing(self) -> set[str]:
-        """The variables whose values differ from a password that they stand for."""
+    def differing(self, dotenv: str) -> set[str]:
+        """The variables whose values differ from the project's, unless those are the samples that `dotenv` marks."""
         values = {**self._variables, **self.added}
-        return {name for use, name in self._chosen.items() if name != use.default_of and values[name] != use.value}
+        changed = ((name, use.value) for use, name in self._chosen.items() if name != use.default_of)
+        return {name for name, value in changed if values[name] != value and sample_mark(name, value) not in dotenv}
 
     def _is_unused_default(self, use: _Use) -> bool:
         """Whether the project's own `.env` overrides the password, so that an equal one elsewhere is unrelated."""

@@ -28,7 +28,7 @@ _ESCAPE = re.compile(r'\\([nrt"\\$])')
 _COMPOSE_ESCAPE = re.compile(r'\\([abfnrtv"\\$]|0[0-3][0-7]{2})')
 _ESCAPED = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)) | {"$": "$$"}
 _SECRET_NAME = re.compile(r"[\w.\-\[\]]+")
-_NAME_OF_WORDS = re.compile(r"[a-z][a-z0-9]*+[_.][a-z0-9_.]++|[A-Za-z]++(?:__[A-Za-z_]++)++")
+_NAME_OF_WORDS = re.compile(r"[a-z][a-z0-9]*+[_.][a-z0-9_.]++|[A-Za-z]++(?>__[A-Za-z_]++)++")
 """A name such as `http_proxy` or `GITEA__mailer__PASSWD`. A single word in lower case may be a password."""
 _TEMPLATE = re.compile(r'\{\{(?!"\{\{"\}\})(?!"\}\})')
 _QUOTED = re.compile(r"""(["']).*\1""")

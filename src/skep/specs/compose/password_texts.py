@@ -46,8 +46,8 @@ _INSIDE = (
 )
 """A URL, Go's address of MySQL, an option, a connection string, and the short options of two clients."""
 
-_REFERENCE = re.compile(r"\$\$|\$\{(?:[^{}]|\{(?:[^{}]|\{[^{}]*+\})*+\})*+\}|\$[A-Za-z_]\w*+")
-_DEFAULT = re.compile(r"\$\$|\$\{(?P<name>\w++):?-(?P<default>(?:[^${}]|\$\$)++)\}")
+_REFERENCE = re.compile(r"\$\$|\$\{(?>[^{}]|\{(?>[^{}]|\{[^{}]*+\})*+\})*+\}|\$[A-Za-z_]\w*+")
+_DEFAULT = re.compile(r"\$\$|\$\{(?P<name>\w++):?-(?P<default>(?>[^${}]|\$\$)++)\}")
 _FILLER = "\1"
 """Stands for each character of a reference, whose colons and spaces would mislead the patterns."""
 

@@ -17,7 +17,7 @@ _VARIABLE_KEYS = ("environment", "args", "options", "driver_opts")
 _COMMAND_KEYS = ("command", "entrypoint", "test")
 _ASSIGNMENT = re.compile(r"([\w.-]++)=")
 _REFERENCE = re.compile(r"\$\$|\$\{?(\w++)")
-_PROPERTIES = re.compile(r"(?:[&!]\S*+(?:\s++|#.*)*+)*+")
+_PROPERTIES = re.compile(r"(?>[&!]\S*+(?>\s++|#.*)*+)*+")
 """The anchor and the tag in front of a value."""
 _MASK = "PASSWORD"
 
