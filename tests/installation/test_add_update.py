@@ -173,6 +173,23 @@ def test_an_ignored_file_supplies_only_what_the_project_gains(secrets: Secrets) 
     assert "lacks DEBUG" in result.err
 
 
+def test_a_variable_that_the_project_has_deleted_is_named(secrets: Secrets) -> None:
+    added(secrets, web("env_file: .env") | {".env": "A=1\nOLD=1\n"})
+    commit(PROJECT)
+    run_skep("env", "set", "shop", "MINE=1")
+    change({".env": "A=1\n"})
+    commit(PROJECT)
+    assert "`skep env unset shop OLD`" in update({}).err
+    assert service(current(secrets))["environment"].keys() == {"A", "OLD", "MINE"}
+
+
+def test_a_new_published_password_is_named_last(secrets: Secrets) -> None:
+    added(secrets, web("env_file: .env") | {".env": "A=1\n"})
+    change(web("env_file: .env, ports: ['81:81']") | {".env": "A=1\nADMIN_PASSWORD=change-me\n"})
+    commit(PROJECT)
+    assert "knows ADMIN_PASSWORD" in update({}).err.splitlines()[-1]
+
+
 def test_a_renamed_env_file_keeps_the_stacks_values(secrets: Secrets) -> None:
     added(secrets, web("env_file: a.env") | {"a.env": "KEY=sample\n"})
     run_skep("env", "set", "shop", "--file", "shop-a-env", "KEY=hunter2")

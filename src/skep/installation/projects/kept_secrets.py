@@ -4,7 +4,9 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
+from skep.installation.checkout import git_output
 from skep.installation.projects.draft import Draft, KeptSecret
 from skep.installation.projects.own_file import StackText
 from skep.installation.projects.project import ProjectFiles
@@ -13,6 +15,7 @@ from skep.model.folder import ENV_FILE, ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.env_edits import EnvText, Line, LiteralText, decode_variables
 from skep.specs.compose.env_files import parse_dotenv
+from skep.specs.compose.host import absolute
 from skep.specs.compose.password_texts import passwords_of
 from skep.specs.compose.report import Report
 
@@ -40,16 +43,18 @@ class SecretChanges:
         published = {word for name, value in values.items() for word in passwords_of(name, value) if word in committed}
         marks = sample_marks(values, published)
         marked = local.joined([*(line.text for line in local.lines), marks]).encode()
-        return self._merged(EnvText, "", kept or KeptSecret(b""), marked, file, files.is_ignored(path))
+        return self._merged(EnvText, "", kept or KeptSecret(b""), marked, files, path)
 
     def merged_secrets(self, draft: Draft, absent: Collection[str]) -> dict[str, bytes]:
         """The values that the draft's secrets get. `absent` are the files that this computer lacks."""
+        files = draft.project.files
         values = dict(draft.secrets)
         generated = StackText(draft.generated_text().encode())
         for name, local in draft.secrets.items():
             if name.endswith(ENV_SECRET):
                 continue
             file = draft.origins[name]
+            path = absolute(files.root, file)
             kept = draft.previous.secrets.get(name)
             if kept is None:
                 values[name] = self._with_inherited(draft, generated, name)
@@ -57,17 +62,18 @@ class SecretChanges:
             elif file in absent:
                 values[name] = kept.value
             elif kept.services:
-                is_ignored = draft.project.files.is_ignored(f"{draft.project.files.root}/{file}")
-                values[name] = self._merged(LiteralText, name, kept, local, file, is_ignored)
+                values[name] = self._merged(LiteralText, name, kept, local, files, path)
             else:
                 values[name] = kept.value
-                self._compare_file(name, kept.value, local, f"{draft.project.files.root}/{file}")
+                self._compare_file(name, kept.value, local, path)
         return values
 
     def _merged(
-        self, form: type[EnvText], secret: str, kept: KeptSecret, local: bytes, file: str, is_ignored: bool
+        self, form: type[EnvText], secret: str, kept: KeptSecret, local: bytes, files: ProjectFiles, path: str
     ) -> bytes:
         """A secret's variables with the new ones of its file. `secret` is empty for the stack's `.env`."""
+        file = files.relative(path)
+        is_ignored = files.is_ignored(path)
         ours = form(decode_variables(kept.value, secret or ENV_FILE), secret or ENV_FILE)
         theirs = form(decode_variables(local, file), file)
         new = [name for name in theirs.names() if name not in ours.names()]
@@ -78,6 +84,7 @@ class SecretChanges:
         if left := [name for name in new if name not in taken]:
             self.warnings.append(f"the stack lacks {', '.join(left)} of {file}. {self._advice(secret, left)}")
         self._compare_variables(secret, _values(ours), _values(theirs), file)
+        self._name_dropped(secret, set(ours.names()).difference(theirs.names()), path, file)
         if not taken:
             return kept.value
         self.notes.append(f"Added the new variables of {file}: {', '.join(taken)}.")
@@ -93,9 +100,18 @@ class SecretChanges:
             fact = f"the stack keeps its own {', '.join(differing)}, although {file} has other values"
             self.warnings.append(f"{fact}. {self._advice(secret, differing)}")
 
+    def _name_dropped(self, secret: str, only_ours: set[str], path: str, file: str) -> None:
+        """Name the variables that the project has deleted. Only its history tells them from the user's own."""
+        if only_ours and (dropped := sorted(only_ours & _deleted_names(Path(path)))):
+            advice = f"If nothing needs them, run `{self._command('unset', secret, dropped)}`"
+            self.warnings.append(f"the stack keeps {', '.join(dropped)}, which {file} no longer has. {advice}")
+
     def _advice(self, secret: str, names: Sequence[str]) -> str:
+        return f"To set a variable, run `{self._command('set', secret, names[:1])}`"
+
+    def _command(self, verb: str, secret: str, names: Sequence[str]) -> str:
         flags = ["--file", secret] if secret else []
-        return f"To set a variable, run `{shlex.join(['skep', 'env', 'set', self.stack, *flags, names[0]])}`"
+        return shlex.join(["skep", "env", verb, self.stack, *flags, *names])
 
     def _compare_file(self, secret: str, kept: bytes, local: bytes, path: str) -> None:
         if kept != local:
@@ -129,6 +145,13 @@ def words_in(contents: Iterable[bytes]) -> set[str]:
 def as_dotenv(literal: bytes, secret: str) -> bytes:
     """A secret that services read literally, with the quotes of a project's file. Raises InvalidError."""
     return EnvText("", secret).changed(_values(LiteralText(decode_variables(literal, secret), secret))).encode()
+
+
+def _deleted_names(path: Path) -> set[str]:
+    """The variables whose lines some commit has deleted from a file."""
+    options = ("--patch", "--format=", "--no-color", "--no-ext-diff", "--no-textconv")
+    history = git_output(path.parent, "log", *options, "--", f":(literal){path.name}") or ""
+    return set(re.findall(r"(?m)^-(?:export )?([\w.-]+)[ \t]*=", history))
 
 
 def _values(text: EnvText) -> dict[str, str]:
