@@ -88,13 +88,14 @@ def stays_text(value: str) -> bool:
 def is_refused(value: str) -> bool:
     """Whether Swarm certainly refuses a value. False also stands for a doubt."""
     depth = 0
+    has_variables = ":=" in value
     for code in _actions(value):
         if code is None:
             return True
         words = _WORD.findall(code)
         if not code.strip() or _FOREIGN_CHARACTER.search(code) or not _WORDS.issuperset(words):
             return True
-        if re.search(r"\$\w", code) and ":=" not in value:  # no variable is declared
+        if re.search(r"\$\w", code) and not has_variables:
             return True
         always_runs = depth == 0 and {"and", "or"}.isdisjoint(words)
         if always_runs and (_lacks_field(code) or re.fullmatch(r"-?\s*range\s+\.\s*-?", code)):
