@@ -168,7 +168,7 @@ class Notes:
 def build_app(engine: HostEngine, folder: Path) -> str:
     """Python 3.13, the application, and a real profile of Chromium to copy."""
     options = ("--headless", "--no-sandbox", "--disable-background-networking", "--dump-dom", "about:blank")
-    subprocess.run(["unshare", "--net", "chromium", f"--user-data-dir={folder}", *options], check=True, timeout=180)
+    subprocess.run(["unshare", "--net", "chromium", f"--user-data-dir={folder}", *options], check=True, timeout=180, capture_output=True)
     profile = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
     assert any(path.suffix == ".db" and path.read_bytes().startswith(b"SQLite") for path in profile)
     root = debian.files("python3-django", "python3-psycopg2", "python3-redis", "gunicorn")
