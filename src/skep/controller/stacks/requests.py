@@ -304,11 +304,7 @@ class StackRequests:
             found = [
                 displaced(survey, one, await self.services.observations.record(one.key)) for one in joining(survey)
             ]
-            changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
-            if any(own.field.startswith("Backup.") for own in plan.fields):
-                changes += ("backup policy changed",)
-            if any(own.field == "Defaults" for own in plan.fields):
-                changes += ("new defaults",)
+            changes = _changes_of(spec.name, plan)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             deploy = replace(deploy, changes_services=changes_services(plan.stack.services if plan.stack else ()))
             deploy = deploy.leaving(survey.abandoned_jobs)
@@ -525,6 +521,16 @@ class StackRequests:
         earlier = earlier_settings(survey.before.history if survey.before else (), running)
         originals = (await self.services.observations.record(survey.spec.key)).volume_originals
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
+
+
+def _changes_of(stack: str, plan: PlanView) -> tuple[str, ...]:
+    """The changes of a deploy, as its history lists them."""
+    changes = tuple(summary(stack, plan.stack or StackPlanView()))
+    if any(own.field.startswith("Backup.") for own in plan.fields):
+        changes += ("backup policy changed",)
+    if any(own.field == "Defaults" for own in plan.fields):
+        changes += ("new defaults",)
+    return changes
 
 
 def _request_faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
