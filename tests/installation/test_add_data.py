@@ -171,6 +171,12 @@ def test_the_database_of_a_worker_counts_beside_its_twin(site):
     assert "--data worker:/jobs" in site.refused(files, *CODE)
 
 
+def test_a_volume_over_a_part_of_the_code_is_named(site):
+    files = LONE | {"src/a.py": "", "media/a.jpg": ""}
+    warnings = site.added(files, "--data", "web:/app/src", "--data", "web:/app/media")
+    assert re.findall(r"at (\S+) keeps the first release's (\S+):", warnings) == [("/app/src", "src/a.py")]
+
+
 def test_each_folder_gets_one_volume_of_its_own(site):
     folders = ("/a/files", "/b/files", "/a/files/inner", "/data", "/x $y")
     site.added(lone("VOLUME /data"), *(f"--data=web:{folder}" for folder in folders))

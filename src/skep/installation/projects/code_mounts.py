@@ -1,4 +1,4 @@
-"""Warns if a service's image lacks the code whose mount is dropped.
+"""Warns if a service's image lacks the code whose mount is dropped, or if an added volume hides code.
 
 A Dockerfile for development often copies only a list of packages, or nothing, because the mount brings the rest.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from skep.installation.projects.containers import Container, find_containers
 from skep.installation.projects.dockerfile import Stage, read_stages
-from skep.installation.projects.images import CODE_FILE, context_of, dockerfile_of, text_of
+from skep.installation.projects.images import CODE_FILE, context_of, copied_to, dockerfile_of, text_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers
 from skep.model.databases import is_within
@@ -22,8 +22,11 @@ _TOOLING = {"docker", ".docker", "compose", "scripts", "requirements", "conf", "
 
 
 def code_warnings(project: Project, answers: Answers) -> Iterator[str]:
-    """A warning for each dropped mount whose files no build supplies."""
+    """A warning for each dropped mount whose files no build supplies, and for each added volume over code."""
     for name, container in find_containers(project, answers).items():
+        for folder in container.added if container.builder else ():
+            if file := next(_code_in(project, container, folder), ""):
+                yield f"the volume of {name} at {folder} keeps the first release's {file}: no later one can replace it"
         for source in (mount["source"] for mount in container.dropped):
             path = project.files.relative(source)
             if not container.builder:
@@ -32,6 +35,14 @@ def code_warnings(project: Project, answers: Answers) -> Iterator[str]:
                 file = project.files.relative(dockerfile_of(project, container.builder))
                 loss = f"{name} will lack its code: it no longer mounts {path}, and {file} does not copy it"
                 yield f"{loss}. {_advice(project, container, source)}"
+
+
+def _code_in(project: Project, container: Container, folder: str) -> Iterator[str]:
+    """The project's files of code that the container's build copies into a folder."""
+    context = context_of(project, container.builder)
+    for file in filter(CODE_FILE.fullmatch, project.files.search(context)):
+        if any(is_within(place, folder) for place in copied_to(container.stage, posixpath.relpath(file, context))):
+            yield project.files.relative(file)
 
 
 def _supplies(project: Project, container: Container, stage: Stage, source: str) -> bool:

@@ -73,6 +73,7 @@ class Container:
 
 
 def target_of(mount: Section) -> str:
+    """The normalized path of a mount in its container."""
     return posixpath.normpath(str(mount.get("target", "")))
 
 

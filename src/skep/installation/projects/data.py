@@ -212,7 +212,7 @@ def data_warnings(project: Project, stack: str, answers: Answers, stored: Answer
     for container, sign in _subjects(project, containers):
         name = container.name
         given = _answer_for(container, containers, answers)
-        command = _update_command(stack, name, sign.folder if sign and sign.folder else "PATH")
+        command = update_command(stack, name, sign.folder if sign and sign.folder else "PATH")
         if mount := _misplaced_mount(container):
             yield _misplaced_warning(container, mount, sign)
         elif sign and name in unanswered:
@@ -232,7 +232,8 @@ def data_warnings(project: Project, stack: str, answers: Answers, stored: Answer
     yield from _new_volume_warnings(containers, answers, stored)
 
 
-def _update_command(stack: str, service: str, folder: str) -> str:
+def update_command(stack: str, service: str, folder: str) -> str:
+    """The command that gives a folder of an existing stack a volume."""
     return shlex.join(["skep", "add", stack, "--update", Flag.DATA, f"{service}:{folder}"])
 
 

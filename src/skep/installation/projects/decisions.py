@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
 from skep.installation.projects.draft import Draft
-from skep.installation.projects.images import code_folders, stage_of
+from skep.installation.projects.images import stage_of
 from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
@@ -19,7 +19,7 @@ from skep.installation.projects.project import (
     override_files,
     read_project,
 )
-from skep.installation.projects.questions import Answers, Flag, MountKind, Question, code_fault
+from skep.installation.projects.questions import Answers, Flag, MountKind, Question
 from skep.installation.projects.routing import Route, choose_route, find_listeners, port_questions
 from skep.installation.projects.web_ports import settle_web_ports, take_web_ports
 from skep.model.defaults import Defaults
@@ -132,13 +132,10 @@ def _add_lone_service(draft: Draft, answers: Answers) -> None:
     """Give a Dockerfile's service the stack's variables, and a named volume for each `VOLUME`."""
     service = draft.section("services", LONE_SERVICE)
     service["env_file"] = [{"path": ENV_FILE, "required": False}]
-    stage = stage_of(draft.project, LONE_SERVICE)
     added = answers.volumes.get(LONE_SERVICE, {})
-    for target in stage.volumes:
+    for target in stage_of(draft.project, LONE_SERVICE).volumes:
         if "$" in target or not target.startswith("/") or posixpath.normpath(target) in added:
             continue
-        if code_fault(target, code_folders(stage)):
-            draft.warnings.append(f"the VOLUME {target} holds code, which no later release can replace: remove it")
         key = path_key(target.strip("/"))
         service.setdefault("volumes", []).append(f"{key}:{target}")
         draft.section("volumes", key)

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator
 
 from skep.installation.projects.containers import find_containers
+from skep.installation.projects.data import update_command
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import stage_of
@@ -45,7 +46,8 @@ def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:
         mounted = {posixpath.normpath(mount["target"]) for mount in service.get("volumes", ()) if "target" in mount}
         for target in stage_of(draft.project, name).volumes:
             if posixpath.normpath(target) not in mounted:
-                yield f"each release empties {target} of {name}, a VOLUME of its Dockerfile: mount a volume for data"
+                advice = f"If it has data, run `{update_command(draft.name, name, target)}`"
+                yield f"each release empties {target} of {name}, a VOLUME of its Dockerfile. {advice}"
 
 
 def _port_warnings(stack: Stack) -> Iterator[str]:

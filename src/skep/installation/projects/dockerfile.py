@@ -9,7 +9,7 @@ DOCKERFILE = "Dockerfile"
 
 _VALUE_MAX = 4096
 """A longer value counts as unknown. Each line such as `ENV A=$A$A` doubles its length."""
-_WORD = re.compile(r"""(?:\\.|"(?:\\.|[^"\\])*+"|'[^']*+'|\S)++""")
+_WORD = re.compile(r"""(?>\\.|"(?>\\.|[^"\\])*+"|'[^']*+'|\S)++""")
 _QUOTED = re.compile(r""""([^"]*+)"|'([^']*+)'""")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?-([^{}]*+))?\})")
 _HEREDOC = re.compile(r"""(?<!\S)<<-?["']?([A-Za-z_]\w*)""")
