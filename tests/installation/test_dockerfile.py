@@ -22,6 +22,7 @@ def test_only_the_built_stage_and_its_parents_count(target, ports):
         ("ARG PORT=3000\nFROM a\nARG PORT\nEXPOSE $PORT", "3000"),
         ("FROM a\nARG GIVEN=1\nEXPOSE $GIVEN", "4000"),
         ("FROM a\nEXPOSE ${PORT:-3000}", "3000"),
+        ("FROM a\nENV A=1 \\\n\n  PORT=3000\nEXPOSE $PORT", "3000"),
         ("ARG PORT=3000\nFROM a\nEXPOSE $PORT", "$PORT"),
         ("FROM a\nENV PORT=3000\nFROM b\nEXPOSE $PORT", "$PORT"),
         ("FROM a\nEXPOSE 1\nRUN python <<'END'\nfrom a import b\nEND", "1"),
@@ -29,6 +30,11 @@ def test_only_the_built_stage_and_its_parents_count(target, ports):
 )
 def test_a_port_gets_the_value_of_its_variable(text, port):
     assert read_stage(text, "", {"GIVEN": "4000"}).ports == (port,)
+
+
+@pytest.mark.parametrize("written", ['["/a", "/b"]', "/a /b", "['/a', '/b']", "[/a,/b]"])
+def test_volumes_are_read_in_each_form(written):
+    assert read_stage(f"FROM a\nVOLUME {written}").volumes == ("/a", "/b")
 
 
 def test_a_value_that_doubles_in_each_line_stays_small():

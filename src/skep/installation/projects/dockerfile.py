@@ -74,7 +74,7 @@ def read_stages(text: str, arguments: Mapping[str, str] | None = None) -> dict[s
 
 def _instructions(text: str) -> Iterator[tuple[str, str]]:
     """The keyword and the rest of each instruction, without the lines of its here-documents."""
-    uncommented = re.sub(r"(?m)^[ \t]*#.*\n", "", text)
+    uncommented = re.sub(r"(?m)^[ \t]*(?:#.*|\r)?\n", "", text)  # an empty line does not end a continued one
     endings: list[str] = []
     for line in re.sub(r"\\[ \t\r]*\n", " ", uncommented).splitlines():
         if endings:
@@ -88,7 +88,7 @@ def _words(rest: str) -> list[str]:
     """The arguments without their quotes, from the form with spaces or the one with brackets."""
     flags, bracket, listed = rest.partition("[")
     if bracket and not _without_flags(flags.split()):
-        return [*flags.split(), *re.findall(r'"([^"]*)"', listed)]
+        return [*flags.split(), *(word.strip("\"'") for word in re.findall(r'"[^"]*"|[^\s,\]]+', listed))]
     return [_QUOTED.sub(r"\1\2", word) for word in _WORD.findall(rest)]
 
 
