@@ -3,7 +3,10 @@
 import base64
 import hashlib
 import json
+import shutil
 import threading
+import uuid
+from collections.abc import Iterator
 from http.server import ThreadingHTTPServer
 from pathlib import Path
 
@@ -16,7 +19,11 @@ from skep.model.json import JsonObject
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place
 from tests.e2e.installation.test_buildx import make_context
-from tests.engines.host import HostEngine
+from tests.e2e.laptop import Laptop
+from tests.engines.debian import engine_programs
+from tests.engines.git import commit
+from tests.engines.host import HostEngine, host_engine
+from tests.engines.host_systems import BARE_SYSTEMD
 from tests.engines.registry import REPOSITORY, TAG, Registry
 
 pytestmark = pytest.mark.docker
@@ -29,6 +36,15 @@ RUN cat /proc/sys/kernel/random/uuid > /before
 STEP = """RUN \\
   # the address of the API
   --mount=type=secret,id=address cat /run/secrets/* > /page
+"""
+STACK = """
+services:
+  SERVICE:
+    build: {context: ../../../shop, secrets: [address]}
+    command: [sleep, "9999"]
+    stop_grace_period: 0s
+secrets:
+  address: {file: ../../secrets/NAME.age}
 """
 
 
@@ -45,16 +61,24 @@ class Builds:
         build = ServiceBuild("shop", "web", {"context": ".", "secrets": [*secrets], **keys}, None, Place(), secrets)
         digest = secrets_digest(build, lambda content: hashlib.sha256(b"key" + content).hexdigest())
         bake = Bake(self.context, [build], digests={"web": digest}, logins=logins)
-        await bake.run(Path(self.engine.endpoint.removeprefix("unix://")), {"web": "baked:secrets"})
-        return self.engine.docker("inspect", "--format={{.Id}}", "baked:secrets")
+        image = f"baked:{uuid.uuid4().hex}"  # the containerd store drops an image that loses its tag
+        await bake.run(Path(self.engine.endpoint.removeprefix("unix://")), {"web": image})
+        return self.engine.docker("inspect", "--format={{.Id}}", image)
 
     def read(self, image: str, path: str) -> str:
         return self.engine.docker("run", "--rm", "--network=none", image, "sh", "-c", f"cat {path}")
 
 
+@pytest.fixture(scope="module", params=["this host's", "containerd store"])
+def engine(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostEngine]:
+    programs = engine_programs(tmp_path_factory.mktemp("engine")) if request.param == "containerd store" else None
+    with host_engine(containerd_store=programs) as engine:
+        yield engine
+
+
 @pytest.fixture
-def builds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host_engine: HostEngine) -> Builds:
-    return Builds(make_context(tmp_path, monkeypatch), host_engine)
+def builds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, engine: HostEngine) -> Builds:
+    return Builds(make_context(tmp_path, monkeypatch), engine)
 
 
 @pytest.mark.parametrize("place", ["file", "inline", "base image"])
@@ -103,3 +127,34 @@ async def test_a_private_base_image_is_pulled_with_the_folders_login(builds: Bui
         server.server_close()
     assert "BUILD=1" in builds.engine.docker("inspect", image)
     assert (tmp_path / "docker/config.json").read_text() == own_config
+
+
+@pytest.mark.timeout(1800)
+def test_two_stacks_of_one_dockerfile_each_run_their_own_secret(laptop: Laptop) -> None:
+    [host] = laptop.boot(1, BARE_SYSTEMD)
+    laptop.init()
+    for name in ("staging", "shop"):
+        laptop.skep("secret", "set", name, text=f"{name}.test")
+        laptop.write(f"stacks/{name}/compose.yaml", STACK.replace("NAME", name).replace("SERVICE", "web"))
+    laptop.write("../shop/Dockerfile", f"{BASE}{STEP}COPY busybox /bin/sleep\n")
+    shutil.copy(str(shutil.which("busybox")), laptop.network.home / "shop")
+    commit(laptop.network.home / "shop")
+    laptop.add_buildx()
+
+    def pages() -> dict[str, str]:
+        """The page of each container, by its name."""
+        names = host.run("docker ps --format '{{.Names}}' --filter name=shop_ --filter name=staging_").split()
+        return {name: host.run(f"docker exec {name} cat /page") for name in sorted(names)}
+
+    laptop.install()
+    first = pages()
+    assert [*first.values()] == ["shop.test", "staging.test"]
+    laptop.skep("deploy", "--yes")
+    assert pages() == first
+
+    laptop.skep("secret", "set", "shop", "--replace", text="new.test")
+    assert "secrets or Dockerfile have changed" in laptop.install()
+    laptop.write("stacks/shop/compose.yaml", STACK.replace("NAME", "shop").replace("SERVICE", "app"))
+    laptop.skep("deploy", "--yes", "--prune")
+    assert [*pages().values()] == ["new.test", "staging.test"]
+    assert [*pages()][1] == [*first][1]
