@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from skep.installation.builds.origins import Source
-from skep.installation.checkout import git_error
+from skep.installation.folder_commit import FolderCommit
 from skep.model.errors import RefusedError
-from skep.model.installation import Ancestry, HostState, Stamp
+from skep.model.installation import HostState, Stamp
 from skep.planner.installation.stamps import old_folder_refusal
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place
@@ -159,7 +159,7 @@ async def test_gits_refusal_of_another_owner_is_shown(project: Project, monkeypa
     head = project.record.commit
     assert source_at(project.root / "shop").why_unknown(head).endswith(remedy)
 
-    ancestry = Ancestry(git_error=git_error(project.secrets.folder.path))
+    ancestry = FolderCommit.read(project.secrets.folder.path).ancestry_of(frozenset([head]))
     host = HostState(A, stamp=Stamp("id", 2, "1.0", change="b", commit=head))
     assert [*old_folder_refusal(Stamp("id", 1, "1.0", change="a"), [host], ancestry)][-1].endswith(remedy)
 
