@@ -8,7 +8,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks.options import StackOptions
 from skep.installation.stack_files import other_stacks
 from skep.model.risks import Road
-from tests.sim.installation.roads import Result, Roads, Stacks
+from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_deploy import release_of
 from tests.sim.installation.test_deploy import site as site  # noqa: PLC0414 - a fixture
@@ -88,6 +88,16 @@ def test_a_prune_passes_no_block(site: Roads) -> None:
     blocked = deploy(site, "shop", prune=True)
     assert not blocked.has_succeeded and "would start empty" in blocked.told
     assert workloads(site) == {"shop_web"}
+
+
+@pytest.mark.guard
+def test_a_prune_that_would_delete_files_is_blocked(site: Roads) -> None:
+    site.start(Road.INSTALL, stack("data:/data", WITH_FILES, service="old"))
+    site.write(shop())
+    assert deploy(site, "shop").has_succeeded
+    blocked = deploy(site, "shop", prune=True)
+    assert not blocked.has_succeeded and "anonymous volume" in blocked.told and "--wait --prune`" in blocked.told
+    assert "shop_old" in workloads(site)
 
 
 def test_a_prune_leaves_an_unnamed_stack_that_was_rolled_back(site: Roads) -> None:

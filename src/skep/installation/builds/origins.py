@@ -139,7 +139,8 @@ class Source:
         """The paths that the build takes although git ignores them, relative to the context, the top ones first."""
         found = set()
         for checkout in self.checkouts():
-            root, copied = checkout.root, checkout.copied
+            root = checkout.root
+            copied = checkout.copied
             for path in git_paths(root, "ls-files", "--others", "--ignored", "--exclude-standard", "--directory"):
                 if any(copied.below(path)) if path.endswith("/") else copied.has(path):
                     found.add(os.path.relpath(root / path, self._context))

@@ -70,7 +70,8 @@ def with_markers(dockerfile: bytes, marker: str) -> bytes:
     """The Dockerfile, with the marker in each `RUN` that mounts a secret. All lines keep their numbers."""
 
     def mark(instruction: re.Match[bytes]) -> bytes:
-        name, arguments = instruction["name"], instruction["arguments"]
+        name = instruction["name"]
+        arguments = instruction["arguments"]
         if name.strip().upper() != b"RUN" or not _SECRET_MOUNT.search(re.sub(_LINE_BREAK, b"", arguments)):
             return instruction[0]
         return name + f" --mount=type=secret,id={marker}".encode() + arguments
