@@ -7,6 +7,8 @@ YAML's anchors. A *draft* is the stack in memory: nothing is written until the r
 
 Read `addition.py` first. It has `project.py` read the project, `decisions.py` and `encryption.py` fill in the draft
 (`draft.py`), and `trial.py` read the result. Where they would have to guess, they ask (`questions.py`).
+`decisions.py` collects the answers about mounts (`mounts.py`), data (`data.py`) and the domain (`routing.py`). They
+rest on what each container will keep (`containers.py`), and on the project's databases (`database_signs.py`).
 
 `update.py` makes the same draft for a stack that exists (`existing.py`), from the project with the stack's own secrets
 in it (`stand_ins.py`). It then keeps the user's edits, the variables (`kept_secrets.py`) and the volumes

@@ -53,7 +53,9 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
         draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
     if len(destination.repositories) == 1:
         _add_backup(draft, destination)
-    stack = with_hidden_code_warnings(read_draft(draft, destination.defaults), Path(destination.directory).parents[1])
+    # A fresh draft hides only the code that was dropped on purpose.
+    stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
+    stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
     draft.warnings += stack_warnings(draft, stack, decisions)
     return Addition(draft, stack)
 

@@ -180,7 +180,7 @@ class Draft:
 
     def generated_text(self) -> str:
         """The text of `generated.yaml`."""
-        header = f"# `{update_command(self.name)}` replaces this file. Your own changes belong into {STACK_FILE}."
+        header = f"# `{update_command(self.name)}` replaces this file. Put your own changes into {STACK_FILE}."
         return f"{header}\n\n{_yaml_text({**self.document, RECORD_KEY: self.record.encode()})}"
 
     def files(self) -> dict[str, bytes]:
