@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.installation.projects.dockerfile import read_stage
+from skep.installation.dockerfile import read_stage
 from skep.installation.projects.images import code_folders, copied_to
 
 

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from skep.installation.builds.image_files import ImageFiles
 from skep.installation.checkout import git_output
 from skep.installation.copies import digest_of, read_origins
+from skep.installation.image_files import ImageFiles
 from skep.model.errors import Fault
 from skep.model.folder import STACKS
 from skep.model.json import object_at

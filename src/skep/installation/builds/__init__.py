@@ -7,5 +7,5 @@ the host whose Engine builds. The leading server copies each build from there to
 Read `builder.py` first: it decides which services to build. `bake.py` runs Docker's program, with `secret_steps.py` for
 its cache and `logins.py` for private images. `origins.py` asks git about a source, and `source_warnings.py` words the
 findings. `leaks.py` finds private files that an image would get, and `incomplete.py` those that it would lack. All ask
-`contexts.py` which files a build takes. `guard.py` protects the builder's disk and memory.
+`../build_contexts.py` which files a build takes. `guard.py` protects the builder's disk and memory.
 """

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.builds.contexts import CopiedFiles
+from skep.installation.build_contexts import CopiedFiles
 from skep.installation.checkout import git_paths
 from skep.system.files import read_limited
 

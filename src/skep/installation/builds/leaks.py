@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.builds.contexts import CopiedFiles
+from skep.installation.build_contexts import CopiedFiles
 from skep.installation.builds.origins import Source
 from skep.installation.checkout import is_tracked
 from skep.model.folder import MACHINES_FILE, SECRETS

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from skep.installation.builds.contexts import CopiedFiles
+from skep.installation.build_contexts import CopiedFiles
 from skep.installation.builds.incomplete import ContextCheckout
 from skep.installation.checkout import git_command, git_error, git_output, git_paths
 from skep.model.folder import BUILDS_FILE, MARKER_FILE

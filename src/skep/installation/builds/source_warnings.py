@@ -4,7 +4,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from skep.installation.builds.contexts import argument_defaults
+from skep.installation.build_contexts import argument_defaults
 from skep.installation.builds.leaks import private_files
 from skep.installation.builds.origins import Origin, Source
 from skep.installation.checkout import git_command

@@ -8,8 +8,8 @@ import posixpath
 import re
 from collections.abc import Iterator
 
+from skep.installation.dockerfile import Stage, read_stages
 from skep.installation.projects.containers import Container, find_containers
-from skep.installation.projects.dockerfile import Stage, read_stages
 from skep.installation.projects.images import CODE_FILE, context_of, copied_to, dockerfile_of, text_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers

@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.installation.projects.dockerfile import Stage
+from skep.installation.dockerfile import Stage
 from skep.installation.projects.images import code_folders, dockerfile_of, stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers, MountKind

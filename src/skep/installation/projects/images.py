@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
-from skep.installation.projects.dockerfile import DOCKERFILE, Stage, read_stage
+from skep.installation.dockerfile import DOCKERFILE, Stage, read_stage
 from skep.installation.projects.project import Project
 from skep.model.databases import is_within
 from skep.model.user_text import decode

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from skep.installation.projects.dockerfile import DOCKERFILE
+from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.questions import Flag, Question
 from skep.model.defaults import Defaults
 from skep.model.errors import InvalidError, RefusedError

@@ -8,7 +8,7 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.installation.projects.dockerfile import DOCKERFILE
+from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.existing import Existing
 from skep.installation.projects.kept_secrets import SecretChanges, as_dotenv, words_in
 from skep.installation.projects.project import ProjectFiles, choose_files, is_compose_file

@@ -4,9 +4,9 @@ import posixpath
 from collections.abc import Iterator
 from pathlib import Path
 
-from skep.installation.builds.contexts import CopiedFiles, dockerfile_text
+from skep.installation.build_contexts import CopiedFiles, dockerfile_text
 from skep.installation.checkout import git_output
-from skep.installation.projects.dockerfile import Copy, Stage, read_stage, read_stages
+from skep.installation.dockerfile import Copy, Stage, read_stage, read_stages
 from skep.model.databases import is_within
 from skep.model.json import object_at
 from skep.specs.compose.builds import ServiceBuild
