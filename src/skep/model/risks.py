@@ -83,6 +83,11 @@ class Risk:
     accepted_by: tuple[str, ...] = ()
     remedy: str = ""
 
+    @property
+    def deletes_data(self) -> bool:
+        """Whether the deploy itself deletes data. The other risks leave it in an old volume, or in a backup."""
+        return self.kind in (RiskKind.ANONYMOUS_FILES_LOST, RiskKind.GUARDED_DATABASE_LOST)
+
 
 @dataclass(frozen=True, slots=True)
 class FolderVolumes:

@@ -168,7 +168,12 @@ class Notes:
 def build_app(engine: HostEngine, folder: Path) -> str:
     """Python 3.13, the application, and a real profile of Chromium to copy."""
     options = ("--headless", "--no-sandbox", "--disable-background-networking", "--dump-dom", "about:blank")
-    subprocess.run(["unshare", "--net", "chromium", f"--user-data-dir={folder}", *options], check=True, timeout=180, capture_output=True)
+    subprocess.run(
+        ["unshare", "--net", "chromium", f"--user-data-dir={folder}", *options],
+        check=True,
+        timeout=180,
+        capture_output=True,
+    )
     profile = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
     assert any(path.suffix == ".db" and path.read_bytes().startswith(b"SQLite") for path in profile)
     root = debian.files("python3-django", "python3-psycopg2", "python3-redis", "gunicorn")
@@ -200,13 +205,15 @@ def stacks(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) ->
             alerts = later.enter_context(webhook(NAME_SERVER))
         computer.init()
         computer.skep("secret", "set", "alerts", text=alerts.url)
-        computer.write("skep.toml", '[notify.ops]\nurl_file = "secrets/alerts.age"\n')
+        computer.write("skep.toml", '[notify.ops]\nurl_file = "secrets/alerts.age"\nupdate_s = 5\n')
         found = {name: Notes(computer, alerts, name, host) for name, host in zip(PORTS, computer.hosts, strict=True)}
         for notes in found.values():
             notes.write()
         with computer.explaining_failures():
             computer.install()
         assert [has_containerd_store(host) for host in (classic, containerd)] == [False, True]
+        for host in computer.hosts:  # a host with a paused container cannot be removed
+            later.callback(host.call, "docker ps --quiet --filter=status=paused | xargs -r docker unpause")
         yield found
 
 

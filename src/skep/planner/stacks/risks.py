@@ -54,11 +54,15 @@ class Acceptance:
     skips_backup: bool = False
     prunes: bool = False
 
-    def advice(self, stacks: Iterable[str]) -> str:
-        """The sentence with the commands for these stacks, without its full stop."""
+    def advice(self, stacks: Iterable[str], *, deletes_data: bool = False) -> str:
+        """The sentence with the commands for these stacks, without its full stop.
+
+        A user who has just added a volume for a database does mean that change, so a deletion must be named.
+        """
         commands = " and ".join(f"`{self._command(stack)}`" for stack in stacks)
         sync = " in a checkout of this commit, and then `skep source sync`" if self.road is Road.PUSH else ""
-        return f"If the change is meant, run {commands}{sync}"
+        condition = "To delete the data and deploy anyway" if deletes_data else "If the change is meant"
+        return f"{condition}, run {commands}{sync}"
 
     def _command(self, stack: str) -> str:
         return suggest.deploy_by_hand(
@@ -88,7 +92,7 @@ def judge_risks(stack: str, risks: Iterable[Risk], acceptance: Acceptance) -> Ju
         severity = severity_of(risk.kind, acceptance.road)
         text = _worded(risk, severity)
         if severity is Severity.BLOCKED:
-            text = f"{text}. {acceptance.advice(risk.accepted_by or [stack])}"
+            text = f"{text}. {acceptance.advice(risk.accepted_by or [stack], deletes_data=risk.deletes_data)}"
             blocks.append(Fault(f"the deploy is blocked, because {text}", risk.path))
         remarks.append(Remark(text, severity))
     return Judgement(tuple(remarks), tuple(blocks))

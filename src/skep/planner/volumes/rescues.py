@@ -84,11 +84,11 @@ def _copy_after_shutdown(container: LiveContainer, folders: Sequence[DatabaseFol
     copies = (_copy(folder, ["--volumes-from", holder], folder.path, "sync") for folder in folders)
     command = suggest.chain(*map(_require_empty, folders), *copies, f"echo {_DONE}")
     return [
-        f"On node {node}, run `docker create --name {holder} --volumes-from {id} busybox`",
-        f"If that has worked, run `skep workload scale {container.service.name} 0 --wait`",
-        f"On {node}, run `{command}`",
+        f"On node {node}, run: `docker create --name {holder} --volumes-from {id} busybox true`",
+        f"If that has worked, run: `skep workload scale {container.service.name} 0 --wait`",
+        f"On {node}, run: `{command}`",
         f'If that prints "{_DONE}", {_to_deploy(container)}',
-        f"Once you have checked the data, run `docker rm -v {holder}` on {node}",
+        f"Once you have checked the data, run on {node}: `docker rm -v {holder}`",
     ]
 
 
