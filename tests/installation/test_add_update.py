@@ -88,6 +88,7 @@ def test_an_unchanged_project_changes_nothing(secrets: Secrets) -> None:
     assert contents(Path()) == before
 
 
+@pytest.mark.slow
 def test_the_users_mount_and_the_projects_new_one_both_arrive(secrets: Secrets) -> None:
     added(secrets, FILES, *MOUNTS)
     append(OWN, "services: {web: {volumes: [./mine:/mine]}}\nvolumes: {path.media: {labels: {a: b}}}\n")
@@ -96,6 +97,7 @@ def test_the_users_mount_and_the_projects_new_one_both_arrive(secrets: Secrets) 
     assert stack.project["volumes"]["path.media"]["labels"] == {"a": "b"}
 
 
+@pytest.mark.slow
 def test_the_result_names_files_services_and_variables(secrets: Secrets) -> None:
     added(secrets, FILES, *MOUNTS)
     text = SHOP.replace("postgres:17", "postgres:17.1\n    environment: {TZ: UTC}")
@@ -148,6 +150,7 @@ def test_flags_change_the_stored_answers_and_stale_ones_are_dropped(secrets: Sec
     assert "b: code" not in (HOME / "generated.yaml").read_text()
 
 
+@pytest.mark.slow
 def test_new_variables_arrive_and_existing_ones_stay(secrets: Secrets) -> None:
     files = web("env_file: [.env, web.env]") | {".env": "VERSION=1\nOLD=1\n", "web.env": "ROLE=a\n"}
     added(secrets, files)
@@ -293,6 +296,7 @@ def test_the_users_volume_for_a_database_raises_no_question(secrets: Secrets) ->
     assert "--data" not in result.err
 
 
+@pytest.mark.slow
 def test_an_edited_copy_stays_until_it_is_deleted(secrets: Secrets) -> None:
     added(secrets, web("volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1"})
     COPY.write_text(COPY.read_text().replace("image: app", "image: mine"))
