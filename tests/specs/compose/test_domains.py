@@ -234,3 +234,15 @@ def test_redirect_only_adds_its_frozen_labels() -> None:
 def test_empty_settings_undo_a_merged_domain() -> None:
     text = "services:\n  web: &app {image: a, x-skep: {domain: a.test, port: 80}}\n  worker: {<<: *app, x-skep: {}}\n"
     assert [service.options.domains for service in read(text).contents.services] == [("a.test",), ()]
+
+
+@pytest.mark.parametrize(
+    ("label", "advice"),
+    [
+        ("traefik.http.routers.a.rule=x", "ignored: x-skep.domain replaces"),
+        ("traefik.http.middlewares.a.compress=true", "move Traefik's middlewares"),
+    ],
+)
+def test_only_the_container_labels_that_a_domain_allows_are_to_be_moved(label: str, advice: str) -> None:
+    [warning] = read(file(HEALTHY, f"labels: [{label}]")).warnings
+    assert warning.message.startswith(advice)

@@ -110,8 +110,18 @@ def _check_labels(service: Section, report: Report) -> None:
     for label, value in labels.items():
         if label.lower() == ENABLE_LABEL and value.lower() not in _TRUE:
             report.error(labels.at(label), "hides the service from Traefik, but x-skep.domain needs it; remove one")
-    if any(label.lower().startswith("traefik.http.") for label in service.section("labels")):
-        report.warn(service.at("labels"), "move Traefik's labels: its provider for Swarm reads only deploy.labels")
+    _check_container_labels(service, report)
+
+
+def _check_container_labels(service: Section, report: Report) -> None:
+    """Warn of Traefik's labels on the containers, which its provider for Swarm does not read."""
+    unread = [label.lower() for label in service.section("labels") if label.lower().startswith("traefik.http.")]
+    if any(label.startswith(_OWN_ROUTING) for label in unread):
+        advice = "If they have further hosts or paths, add those to the domain"
+        report.warn(service.at("labels"), f"ignored: x-skep.domain replaces Traefik's routers and services. {advice}")
+    if not all(label.startswith(_OWN_ROUTING) for label in unread):
+        advice = "move Traefik's middlewares to deploy.labels, and list them in x-skep.middlewares"
+        report.warn(service.at("labels"), f"{advice}: its provider for Swarm does not read the labels of containers")
 
 
 def with_router(body: JsonObject, options: ServiceOptions, namespace: Namespace) -> JsonObject:
