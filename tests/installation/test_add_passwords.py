@@ -96,7 +96,7 @@ def test_an_update_keeps_the_chosen_passwords_on_all_sides(secrets: Secrets, tex
 
 def test_a_password_that_only_the_database_gets_has_other_advice(secrets: Secrets) -> None:
     added(secrets, {"compose.yaml": FEEDS.replace("feeds:hunter2@", "")})
-    assert "Only the database gets POSTGRES_PASSWORD" in samples(secrets)
+    assert "only the database gets POSTGRES_PASSWORD" in samples(secrets)
 
 
 def test_a_password_shares_the_equal_variable_of_the_project(secrets: Secrets) -> None:
@@ -147,12 +147,12 @@ def test_only_the_committed_values_of_env_files_are_samples(secrets: Secrets) ->
 
 def test_an_encoded_password_in_a_url_is_named_as_the_other_side(secrets: Secrets) -> None:
     added(secrets, web("environment: {DB_PASS: hunter2!, DB_URL: 'mysql://a:hunter2%21@db'}"))
-    assert "If DB_PASS and DB_PASSWORD are for one database" in samples(secrets)
+    assert "if DB_PASS and DB_PASSWORD are for one database" in samples(secrets)
 
 
 def test_the_other_side_in_an_env_file_is_named(secrets: Secrets) -> None:
     added(secrets, web("environment: {DB_PASS: hunter2}, env_file: a.env") | {"a.env": "DB_URL=a://b:hunter2@c"})
-    assert "If DB_PASS and DB_URL of secrets/shop-a-env.age are for one database" in samples(secrets)
+    assert "if DB_PASS and DB_URL of secrets/shop-a-env.age are for one database" in samples(secrets)
 
 
 @pytest.mark.parametrize(
@@ -182,3 +182,22 @@ def test_empty_values_and_unusual_names_arrive_unchanged(secrets: Secrets) -> No
     added(secrets, web("env_file: a.env") | {"a.env": "".join(f"{name}={value}\n" for name, value in values.items())})
     set_variables("--file", "shop-a-env", "Later=")
     assert variables(secrets) == values | {"Later": ""}
+
+
+def test_the_samples_of_a_mounted_env_file_are_named(secrets: Secrets) -> None:
+    files = {".env": "JWT_SECRET=sample\nOWN_KEY=hunter2", ".env.example": "JWT_SECRET=sample"}
+    added(secrets, web("volumes: [./.env:/app/.env]") | files)
+    assert samples(secrets).endswith("`skep env set shop JWT_SECRET`")
+
+
+def test_the_advice_for_a_handwritten_stack_can_be_followed(secrets: Secrets) -> None:
+    file = Path("stacks/shop/compose.yaml")
+    file.parent.mkdir(parents=True)
+    file.write_text("services: {web: {image: a, environment: {A_KEY: 'hunter2', B_KEY: '${B_KEY:-hunter3}'}}}")
+    commands, reference = re.findall("`(.*?)`", samples(secrets))
+    assert commands == "skep env set shop A_KEY && skep env set shop B_KEY"
+    for command in commands.split(" && "):
+        assert run_skep(*shlex.split(f"{command}=new")[1:]).code == 0
+    file.write_text(file.read_text().replace("hunter2", reference))
+    assert variables(secrets) == {"A_KEY": "new", "B_KEY": "new"}
+    assert not samples(secrets)

@@ -168,7 +168,7 @@ def test_a_container_may_decrypt_its_variables(secrets: Secrets, lines: list[str
     write("stacks/shop/.env", f"TOKEN={DOTENVX}\n")
     write(FILE, web(*lines))
     assert f"TOKEN={DOTENVX}" in container(read(secrets).stack)["Env"]
-    assert [line for line in warnings(secrets) if "choose your own DOTENV_PRIVATE_KEY" not in line] == []
+    assert [line for line in warnings(secrets) if "can read DOTENV_PRIVATE_KEY" not in line] == []
 
 
 # --- Security options

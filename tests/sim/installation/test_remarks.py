@@ -59,8 +59,8 @@ def test_only_a_first_plan_names_published_passwords(roads: Roads) -> None:
     write(roads, {"image": "web:1"})
     laptop = roads.laptop
     for client in (None, laptop):
-        [line] = plan_stacks(client, laptop.read()).samples
-        assert "choose your own POSTGRES_PASSWORD" in line
+        line, *_ = plan_stacks(client, laptop.read()).samples
+        assert "can read POSTGRES_PASSWORD" in line
     assert "choose your own" not in laptop.plan()
     assert not plan_stacks(None, laptop.read(), StackOptions(is_rebuild=True), is_new=True).samples
 

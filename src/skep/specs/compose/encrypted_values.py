@@ -67,10 +67,14 @@ class EncryptedValues:
         """Record the marks in a file of variables."""
         self.sample_marks.update((file, name, digest) for name, digest in _SAMPLE_MARK.findall(text))
 
-    def samples(self) -> list[tuple[str, str, str]]:
-        """The file, name and value of each used variable that still has its sample value."""
+    def samples(self, *, is_env_mounted: bool) -> list[tuple[str, str, str]]:
+        """The file, name and value of each used variable that still has its sample value.
+
+        A service that mounts an encrypted `.env` may use each of its variables.
+        """
+        mounted = self.files if is_env_mounted else ()
         marked = (entry for entry in self.defined if (*entry[:2], _digest(entry[2])) in self.sample_marks)
-        return sorted(entry for entry in marked if entry[1:] in self.used)
+        return sorted(entry for entry in marked if entry[1:] in self.used or entry[0] in mounted)
 
     def used_from(self, file: str) -> set[tuple[str, str]]:
         """The names and values that the stack takes from this file."""

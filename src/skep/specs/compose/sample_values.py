@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 from skep.model.errors import Fault
-from skep.model.folder import ENV_SECRET, STACKS, SUFFIX
+from skep.model.folder import ENV_FILE, ENV_SECRET, STACKS, SUFFIX
 from skep.specs.compose.password_texts import is_for_database, is_for_login, passwords_in, passwords_of
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Section
@@ -59,35 +59,41 @@ def warn_of_sample_values(project: Section, report: Report) -> tuple[Fault, ...]
 
 
 def _written_warnings(passwords: Mapping[str, Place], project: Section) -> Iterator[tuple[Place, str]]:
-    """The warning of the passwords that stand in a Compose file."""
-    if passwords:
-        first = next(iter(passwords.values()))
-        advice = (
-            f"before the first deploy, choose your own {', '.join(passwords)} with `skep env set` and "
-            "`${NAME}`: everybody with the Compose file can read its passwords"
-        )
-        yield Place(first.file, first.line), advice + _one_sided_note(passwords, project)
+    """The warnings about the passwords that stand in a Compose file."""
+    if not passwords:
+        return
+    first = next(iter(passwords.values()))
+    place = Place(first.file, first.line)
+    advice = f"everybody with the Compose file can read {', '.join(passwords)}. {_choice(project, passwords)}"
+    if literals := [f"`${{{name}}}`" for name, at in passwords.items() if f"${{{name}" not in at.template]:
+        advice += f". Then write {', '.join(literals)} in place of the old value{'s' if literals[1:] else ''}"
+    yield place, advice
+    yield from ((place, note) for note in _one_sided_notes(passwords, project))
 
 
 def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, str]]:
-    """A warning for each encrypted file that still has passwords which the project has published."""
-    samples = report.encrypted.samples()
+    """The warnings for each encrypted file that still has passwords which the project has published."""
+    secret_files = (posixpath.basename(secret.get("file", "")) for secret in project.section("secrets").values())
+    samples = report.encrypted.samples(is_env_mounted=ENV_FILE in secret_files)
     used = {entry for entry in report.encrypted.defined if entry[1:] in report.encrypted.used}
-    stack = match[1] if (match := _STACK.search(project.place.file)) else "STACK"
     for file in dict.fromkeys(file for file, _, _ in samples):
         names = [name for source, name, _ in samples if source == file]
         others = sorted(one for one in used - {*samples} if one[0] != file)
         secret = posixpath.basename(file).removesuffix(SUFFIX)
         flag = "" if secret.endswith(ENV_SECRET) else f" --file {secret}"
-        command = f"skep env set {stack}{flag} {names[0] if len(names) == 1 else 'NAME'}"
-        advice = (
-            f"everybody with the project's files knows {', '.join(names)}. "
-            f"Before the first deploy, choose your own with `{command}`"
-        )
-        yield Place(file), advice + _one_sided_note(names, project) + _equality_note(file, [*samples, *others])
+        advice = f"everybody with the project's files knows {', '.join(names)}. {_choice(project, names, flag)}"
+        notes = [*_one_sided_notes(names, project), *_equality_notes(file, [*samples, *others])]
+        yield from ((Place(file), message) for message in (advice, *notes))
 
 
-def _one_sided_note(names: Collection[str], project: Section) -> str:
+def _choice(project: Section, names: Collection[str], flag: str = "") -> str:
+    """The advice to set these variables. Each needs its own command, which asks for the value."""
+    stack = match[1] if (match := _STACK.search(project.place.file)) else "STACK"
+    commands = " && ".join(f"skep env set {stack}{flag} {name}" for name in names)
+    return f"Before the first deploy, choose your own with `{commands}`"
+
+
+def _one_sided_notes(names: Collection[str], project: Section) -> Iterator[str]:
     """Name the passwords of a database that no other service gets. Changing one would lock the application out."""
     environments = {name: service.section("environment") for name, service in project.section("services").items()}
     lonely: list[str] = []
@@ -97,10 +103,9 @@ def _one_sided_note(names: Collection[str], project: Section) -> str:
         known = {password for variables in others for password in _client_passwords(variables)}
         if others and known.isdisjoint(own.values()):
             lonely += (one for name in own for one in _sources(name, environment.at(name)) if one in names)
-    if not lonely:
-        return ""
-    listed = ", ".join(dict.fromkeys(lonely))
-    return f". Only the database gets {listed}, so change the application's own setting or default with it"
+    if lonely:
+        listed = ", ".join(dict.fromkeys(lonely))
+        yield f"only the database gets {listed}. Put the new password into the application's own settings too"
 
 
 def _client_passwords(environment: Section) -> Iterator[str]:
@@ -115,18 +120,16 @@ def _sources(name: str, place: Place) -> list[str]:
     return re.findall(r"\$\{?(\w+)", place.template) or [name]
 
 
-def _equality_note(file: str, variables: Sequence[tuple[str, str, str]]) -> str:
+def _equality_notes(file: str, variables: Sequence[tuple[str, str, str]]) -> Iterator[str]:
     """Name the variables that hold both sides of a database's password, of which this file has one."""
     holders: dict[str, list[tuple[str, str]]] = {}
     for source, name, value in variables:
         for password in () if is_for_login(name) else sorted(passwords_of(name, value)):
             holders.setdefault(unquote(password), []).append((source, name))
-    notes = []
     for group in holders.values():
         names = [name if source == file else f"{name} of {source}" for source, name in group if is_for_database(name)]
         if len(names) > 1 and any(source == file for source, _ in group):
-            notes.append(f". If {' and '.join(names)} are for one database, keep their passwords equal")
-    return "".join(notes)
+            yield f"if {' and '.join(names)} are for one database, keep their passwords equal"
 
 
 def _variables(project: Section) -> Iterator[tuple[str, str, Place]]:
