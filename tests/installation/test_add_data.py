@@ -220,3 +220,22 @@ def test_a_terminal_asks_of_a_lone_dockerfile(site, replies, is_warned):
     told = site.added(LONE)
     assert "Which folders of web hold data" in told
     assert ("each release deletes" in told) is is_warned
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"Dockerfile": DOCKERFILE + 'CMD ["-db", "/data/store.db"]'},
+        {"Dockerfile": DOCKERFILE + "ENTRYPOINT serve --database=/data/store.sqlite3"},
+        compose("web: {image: app, command: 'serve --url sqlite:////data/store.db'}"),
+    ],
+)
+def test_a_database_in_a_command_needs_a_volume(site, files):
+    assert "--data web:/data," in site.refused(files)
+    assert "deletes" not in site.added({}, "--data", "web:/data")
+
+
+@pytest.mark.parametrize("command", ["python -m app.db", "celery beat -s /run/beat-schedule.db", "serve /tmp/a.db"])
+def test_a_command_without_a_database_of_visitors_replaces_that_of_the_image(site, command):
+    files = compose(f"web: {{build: ., command: {command}}}") | {"Dockerfile": DOCKERFILE + "CMD serve /data/a.db"}
+    assert "SQLite" not in site.added(files)

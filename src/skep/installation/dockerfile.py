@@ -43,6 +43,8 @@ class Stage:
     volumes: tuple[str, ...] = ()
     copies: tuple[Copy, ...] = ()
     inputs: tuple[str, ...] = ()
+    entrypoint: tuple[str, ...] = ()
+    command: tuple[str, ...] = ()
 
 
 def read_stage(text: str, target: str = "", arguments: Mapping[str, str] | None = None) -> Stage:
@@ -123,6 +125,10 @@ def _after(stage: Stage, instruction: str, words: Sequence[str], stages: Mapping
             stage = replace(stage, ports=_joined(stage.ports, words))
         case "VOLUME":
             stage = replace(stage, volumes=_joined(stage.volumes, words))
+        case "ENTRYPOINT":
+            stage = replace(stage, entrypoint=tuple(words))
+        case "CMD":
+            stage = replace(stage, command=tuple(words))
         case "COPY" | "ADD" if copy := _copy(words, stage.workdir):
             inputs = _inputs(copy.origin, copy.sources, stages)
             stage = replace(stage, copies=(*stage.copies, copy), inputs=_joined(stage.inputs, inputs))

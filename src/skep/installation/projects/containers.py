@@ -46,6 +46,13 @@ class Container:
         return {**self.stage.environment, **written}
 
     @property
+    def command_line(self) -> str:
+        """Its entry point and command, as far as the project shows them."""
+        if entrypoint := self.service.get("entrypoint"):  # it also drops the image's command
+            return " ".join([*entrypoint, *self.service.get("command", ())])
+        return " ".join([*self.stage.entrypoint, *(self.service.get("command") or self.stage.command)])
+
+    @property
     def workdir(self) -> str:
         """Its working folder, or "" if that is unknown."""
         return str(self.service.get("working_dir") or self.stage.workdir)

@@ -24,6 +24,11 @@ _SERVER_URL = re.compile(r"(?:jdbc:)?(?:postgres|mysql|mariadb|mongodb|mssql|sql
 _SQLITE_URL = re.compile(r"""\bsqlite3?(?:\+\w+)?:(?P<path>[^\s"'`?;]*)""", re.IGNORECASE)
 _SQLITE_URL_IN_CODE = re.compile(r"""["'`=](?P<url>sqlite3?(?:\+\w+)?://[^\s"'`]*|file:[^\s"'`]+\.(?:db|sqlite3?))""")
 _SQLITE_PATH = re.compile(r"(?:file:|.*\b(?i:data ?source|filename)=)?(?P<path>[^\s?;:=]+\.(?:db|sqlite3?))(?:[?;].*)?")
+_SQLITE_ARGUMENT = re.compile(
+    r"""(?:^|[\s="'])(?:file:)?(?P<path>(?:\.?/[\w.-]+)+\.db|[\w./-]+\.sqlite3?)(?=$|[\s"'?;])"""
+)
+"""A name that ends in `.db` needs a folder, because `python -m app.db` names a module."""
+_SIDE_FILE = re.compile(r"^/(?:tmp|dev)/|cache|schedule", re.IGNORECASE)
 _DATABASE_VARIABLE = re.compile(r"DB|DATABASE|SQLITE|DSN|CONNECTION", re.IGNORECASE)
 _SQLITE_DRIVER = re.compile(
     r"""django\.db\.backends\.sqlite3|provider\s*=\s*"sqlite"|adapter:\s*sqlite3|DB_CONNECTION=sqlite"""
@@ -102,7 +107,7 @@ def find_sign(project: Project, container: Container, others: Collection[Contain
         if not folder.is_certain and has_official_layout(container.image):
             text += f" of unknown version (PostgreSQL needs {POSTGRES_HOME} from 18 on, and else {folder.path})"
         return Sign(text, folder.mount_point if folder.is_certain else "")
-    if named := dict(_named_databases(container)):
+    if named := dict(_named_databases(container)) | dict(_argument_databases(container)):
         signs = (_named_sign(container, variable, paths) for variable, paths in named.items())
         return next(filter(None, signs), None)
     if sign := next(_file_signs(project, container), None):
@@ -121,7 +126,7 @@ def _sign_at(container: Container, text: str, path: str) -> Sign:
     return Sign(text, folder)
 
 
-# --- Variables
+# --- Variables and commands
 
 
 def _named_databases(container: Container) -> Iterator[tuple[str, list[str]]]:
@@ -134,7 +139,20 @@ def _named_databases(container: Container) -> Iterator[tuple[str, list[str]]]:
         else:
             continue
         if paths and not _SIDE_VARIABLE.search(variable):
-            yield variable, [posixpath.normpath(posixpath.join(container.workdir, path)) for path in paths]
+            yield variable, _in_workdir(container, paths)
+
+
+def _argument_databases(container: Container) -> Iterator[tuple[str, list[str]]]:
+    """The first SQLite file that the command names, as in `-db /data/store.db`, with the paths that it may mean."""
+    line = container.command_line
+    urls = (_url_paths(url["path"]) for url in _SQLITE_URL.finditer(line))
+    files = ([file["path"]] for file in _SQLITE_ARGUMENT.finditer(line))
+    if paths := next((paths for paths in (*urls, *files) if paths and not _SIDE_FILE.search(paths[0])), None):
+        yield "the command", _in_workdir(container, paths)
+
+
+def _in_workdir(container: Container, paths: list[str]) -> list[str]:
+    return [posixpath.normpath(posixpath.join(container.workdir, path)) for path in paths]
 
 
 def _url_paths(written: str) -> list[str]:
