@@ -54,6 +54,8 @@ def test_a_printed_flag_can_be_pasted(site, folder):
     [
         ("FROM python", True),
         ("FROM node\nCOPY package*.json requirements.txt ./\nCOPY docker /docker", True),
+        ("FROM ruby\nCOPY Gemfile ./\nCOPY .bundle ./.bundle", True),
+        ("FROM a\nCOPY go.* mix.exs setup.py vite.config.ts ./", True),
         ("FROM a AS unused\nCOPY . .\nFROM b", True),
         ("FROM a\nCOPY src /app", False),
         ("FROM a\nCOPY *.py /app/", False),
@@ -62,7 +64,7 @@ def test_a_printed_flag_can_be_pasted(site, folder):
     ],
 )
 def test_an_image_without_the_dropped_code_is_named(site, dockerfile, lacks_code):
-    files = compose("web: {build: ., volumes: ['.:/app']}") | {"src/a.py": "", "docker/start": ""}
+    files = compose("web: {build: ., volumes: ['.:/app']}") | {"src/a.py": "", "docker/start": "", ".bundle/config": ""}
     assert ("web will lack its code" in site.added(files | {"Dockerfile": dockerfile}, *CODE)) is lacks_code
 
 
@@ -116,6 +118,27 @@ def test_a_second_listener_is_offered_a_path(site, keys, path):
     assert re.findall(r"(\w+) listens too.*`(.+)`", warnings) == [
         ("streaming", f"x-skep: {{domain: shop.example.org{path}, port: 4000}}")
     ]
+
+
+def test_further_listeners_share_one_warning(site):
+    files = compose("web: {image: a, ports: [3000]}, b: {image: b, ports: [4000]}, c: {image: c, ports: [5000]}")
+    [warning] = re.findall(".*no domain leads there.*", site.added(files, *DOMAIN, "--service", "web"))
+    assert "b, c listen too" in warning
+    assert "port: 4000" in warning
+
+
+def test_neither_a_debugger_nor_a_job_raises_a_question_about_ports(site):
+    files = compose("web: {image: a, ports: [80, 9229]}, api: {image: b, ports: [4000]}, chown: {image: alpine}")
+    assert "--port" not in site.refused(files, *DOMAIN)
+
+
+@pytest.mark.parametrize("flags", [(), ("-c", "other/Dockerfile")])
+def test_a_dockerfile_in_a_folder_gets_the_compose_file_that_builds_it(site, flags):
+    [text] = re.findall("`(.*)`", site.refused({"other/Dockerfile": DOCKERFILE}, *flags))
+    site.added({"compose.yaml": text}, "--data", "web:/data")
+    [build] = site.stack().builds
+    assert build.keys["dockerfile"] == "other/Dockerfile"
+    assert [*site.volumes()] == ["/data"]
 
 
 @pytest.mark.parametrize("lines", ["ENV PORT=3000\nEXPOSE $PORT", "ENV PORT=3000"])

@@ -3,22 +3,30 @@
 A Dockerfile for development often copies only a list of packages, or nothing, because the mount brings the rest.
 """
 
-import json
 import posixpath
 import re
 from collections.abc import Iterator
 
 from skep.installation.dockerfile import Stage, read_stages
 from skep.installation.projects.containers import Container, find_containers
-from skep.installation.projects.images import CODE_FILE, context_of, copied_to, dockerfile_of, text_of
-from skep.installation.projects.project import Project, escaped
+from skep.installation.projects.images import (
+    CODE_FILE,
+    context_of,
+    copied_to,
+    dockerfile_of,
+    find_dockerfiles,
+    text_of,
+    yaml_scalar,
+)
+from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers
 from skep.model.databases import is_within
 from skep.specs.compose.host import absolute
 
-_DOCKERFILE_NAME = re.compile(r"(?:.+[._-])?(?:docker|container)file(?:[._-](?!.*dockerignore).+)?", re.IGNORECASE)
-_TOOLING = {"docker", ".docker", "compose", "scripts", "requirements", "conf", "config", "deploy"}
-"""Folders that such a Dockerfile copies for its own setup."""
+_TOOLING = {"docker", "compose", "scripts", "requirements", "conf", "config", "deploy", "patches", "prisma"}
+"""Folders that such a Dockerfile copies for its own setup. So are hidden ones, such as `.bundle` and `.yarn`."""
+_SETUP_FILE = re.compile(r"setup\.py|mix\.(?:exs|\*)|(?:go|package|composer|Gemfile|Cargo)\.\*|.+\.config\.\w+")
+"""Lists of packages and settings of tools, whose names look like those of code."""
 
 
 def code_warnings(project: Project, answers: Answers) -> Iterator[str]:
@@ -52,28 +60,30 @@ def _supplies(project: Project, container: Container, stage: Stage, source: str)
         path = absolute(context, pattern.removesuffix("*") or ".")
         if "$" in pattern or is_within(source, path):
             return True
-        is_folder = bool(project.files.below(path)) and pattern.split("/")[0] not in _TOOLING
-        if is_within(path, source) and (is_folder or CODE_FILE.fullmatch(pattern)):
+        if is_within(path, source) and _is_code(project, pattern, path):
             return True
     return False
+
+
+def _is_code(project: Project, pattern: str, path: str) -> bool:
+    """Whether a source of a `COPY` is likely to be the program, and not only needed to install its packages."""
+    top = pattern.split("/", maxsplit=1)[0]
+    if top in _TOOLING or top.startswith(".") or _SETUP_FILE.fullmatch(pattern):
+        return False
+    return bool(project.files.below(path) or CODE_FILE.fullmatch(pattern))
 
 
 def _advice(project: Project, container: Container, source: str) -> str:
     """Name another stage or Dockerfile of the project that copies the code."""
     context = context_of(project, container.builder)
     own = dockerfile_of(project, container.builder)
-    others = (file for file in project.files.search(context) if _DOCKERFILE_NAME.fullmatch(posixpath.basename(file)))
-    for file in dict.fromkeys((own, *sorted(others, key=lambda file: ("prod" not in file.lower(), file.count("/"))))):
+    for file in dict.fromkeys((own, *find_dockerfiles(project.files, context))):
         stages = read_stages(text_of(project, file))
         if not stages or not _supplies(project, container, stages[last := next(reversed(stages))], source):
             continue
-        keys = [] if file == own else [f"dockerfile: {_scalar(posixpath.relpath(file, context))}"]
+        keys = [] if file == own else [f"dockerfile: {yaml_scalar(posixpath.relpath(file, context))}"]
         if "target" in project.builds[container.builder]:
-            keys.append("target: ''" if last.isdecimal() else f"target: {_scalar(last)}")
+            keys.append("target: ''" if last.isdecimal() else f"target: {yaml_scalar(last)}")
         supplier = "Its last stage" if file == own else project.files.relative(file)
         return f"{supplier} does. To use that, give {container.builder} `build: {{{', '.join(keys)}}}` in compose.yaml"
     return "Add a COPY of the code to that file"
-
-
-def _scalar(text: str) -> str:
-    return text if re.fullmatch(r"[\w./-]+", text) else json.dumps(escaped(text), ensure_ascii=False)

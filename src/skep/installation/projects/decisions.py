@@ -2,20 +2,22 @@
 
 import posixpath
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
 from skep.installation.projects.draft import Draft
-from skep.installation.projects.images import stage_of
+from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
 from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
     Project,
     ProjectFiles,
     choose_files,
+    is_compose_file,
     override_files,
     read_project,
 )
@@ -54,6 +56,7 @@ def decide(
     earlier = stored or Answers()
     gone = [name for name in earlier.files if files.below(absolute(files.root, name)) is not None]
     named = answers.files or (() if gone else earlier.files)
+    _refuse_other_dockerfile(files, named)
     chosen = named or choose_files(files.names)
     if isinstance(chosen, Question):
         return [chosen, *_after_choice(chosen, lambda more: decide(files, stack, defaults, more, stored), answers)]
@@ -77,6 +80,21 @@ def decide(
     warnings += code_warnings(project, settled)
     warnings += data_warnings(project, stack, settled, stored)
     return Decisions(project, settled, route, tuple(warnings))
+
+
+def _refuse_other_dockerfile(files: ProjectFiles, named: Sequence[str]) -> None:
+    """Name the Compose file that a Dockerfile needs if it has another name or folder. Raises RefusedError."""
+    found = [absolute(files.root, name) for name in named if is_dockerfile(name)]
+    if not named and DOCKERFILE not in files.names and not any(map(is_compose_file, files.names)):
+        has_compose_file = any(is_compose_file(posixpath.basename(path)) for path in files.search(files.root))
+        found = [] if has_compose_file else find_dockerfiles(files, files.root)
+    if found:
+        path = files.relative(found[0])
+        text = f"services: {{{LONE_SERVICE}: {{build: {{context: ., dockerfile: {yaml_scalar(path)}}}}}}}"
+        raise RefusedError(
+            f"to build {path}, save `{text}` as compose.yaml in the project, and add it without {Flag.FILE}. "
+            f"Name each folder of uploads or a database with {Flag.DATA} {LONE_SERVICE}:PATH"
+        )
 
 
 def _after_choice(

@@ -99,6 +99,7 @@ def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[
     """The further services that visitors have reached, such as one for WebSockets beside the application."""
     if _WEB_SERVER.search(find_containers(project, Answers())[route.service].image):
         return  # it passes their requests on
+    offers: dict[str, str] = {}
     for listener in find_listeners(project):
         service = project.services[listener.service]
         labels = service.section("labels") | service.section("deploy", "labels")
@@ -108,8 +109,14 @@ def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[
         if listener.service == route.service or is_proxy or not ports or not (rules or service.get("ports")):
             continue
         path = next(iter(_RULE_PATH.findall(rules)), "/PATH").rstrip("/")
-        keys = f"`x-skep: {{domain: {split_domain(domain)[0]}{path}, port: {ports[0]}}}`"
-        yield f"{listener.service} listens too, but no domain leads there. To give it a path, add {keys} to it"
+        offers[listener.service] = f"`x-skep: {{domain: {split_domain(domain)[0]}{path}, port: {ports[0]}}}`"
+    unknown = [name for name, keys in offers.items() if "/PATH," in keys]
+    grouped = unknown if len(unknown) > 1 else []
+    for name in (name for name in offers if name not in grouped):
+        yield f"{name} listens too, but no domain leads there. To give it a path, add {offers[name]} to it"
+    if grouped:
+        example = f"To give {grouped[0]} a path, for example, add {offers[grouped[0]]} to it"
+        yield f"{', '.join(grouped)} listen too, but no domain leads there. {example}"
 
 
 def _host_warnings(draft: Draft) -> Iterator[str]:

@@ -1,18 +1,36 @@
 """Tells from a service's Dockerfile where its image has the project's files, and which folders hold code."""
 
+import json
 import posixpath
 import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
 from skep.installation.dockerfile import DOCKERFILE, Stage, read_stage
-from skep.installation.projects.project import Project
+from skep.installation.projects.project import Project, ProjectFiles, escaped
 from skep.model.databases import is_within
 from skep.model.user_text import decode
 from skep.specs.compose.host import absolute
 
 CODE_FILE = re.compile(r".*\.(?:py|[cm]?[jt]sx?|rb|ru|php|go|rs|java|jar|cs|exs?|html|css|vue|\*)")
 """The name or the pattern of a file that is likely to be part of a program."""
+_DOCKERFILE_NAME = re.compile(r"(?:.+[._-])?(?:docker|container)file(?:[._-](?!.*(?:ignore|ya?ml)$).+)?", re.IGNORECASE)
+
+
+def is_dockerfile(path: str) -> bool:
+    """Whether a file's name suggests a Dockerfile."""
+    return bool(_DOCKERFILE_NAME.fullmatch(posixpath.basename(path)))
+
+
+def find_dockerfiles(files: ProjectFiles, folder: str) -> list[str]:
+    """The Dockerfiles in a folder and its folders. The likeliest one for production comes first."""
+    found = filter(is_dockerfile, files.search(folder))
+    return sorted(found, key=lambda file: ("prod" not in files.relative(file).lower(), file.count("/")))
+
+
+def yaml_scalar(text: str) -> str:
+    """A name or a path as advice must write it for a Compose file."""
+    return text if re.fullmatch(r"[\w./-]+", text) else json.dumps(escaped(text), ensure_ascii=False)
 
 
 def context_of(project: Project, service: str) -> str:

@@ -29,7 +29,8 @@ _TOOLS_AND_PROXIES = re.compile(
 _PORT_LABEL = re.compile(r"traefik\.(?:http\.services\..+\.loadbalancer\.server\.)?port", re.IGNORECASE)
 _LOCAL_URL = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)")
 _TCP_PORT = re.compile(r"(\d{1,5})(?:/tcp)?")
-_NOT_HTTP = {22, 25, 53, 443, 465, 587, 3306, 5432, 6379, 8443, 9443}
+_NOT_HTTP = {22, 25, 53, 443, 465, 587, 3306, 5432, 6379, 8443, 9229, 9443}
+"""Well-known ports of other protocols, and of Node's debugger."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +78,10 @@ def choose_route(listeners: Sequence[Listener], answers: Answers) -> Route | Que
 
 def port_questions(listeners: Sequence[Listener], question: Question, answers: Answers) -> Iterator[Question]:
     """The questions that would follow one about the service, for each likely reply."""
+    has_port = any(one.ports and not one.is_auxiliary for one in listeners)
     for listener in listeners if question.flag is Flag.SERVICE else ():
+        if has_port and not (listener.ports or listener.image_ports or listener.is_built):
+            continue  # a job, such as one that runs `chown`
         following = choose_route(listeners, replace(answers, service=listener.service))
         if isinstance(following, Question) and not listener.is_auxiliary:
             yield replace(following, condition=f"{Flag.SERVICE} {listener.service}")
