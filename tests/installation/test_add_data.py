@@ -239,3 +239,9 @@ def test_a_database_in_a_command_needs_a_volume(site, files):
 def test_a_command_without_a_database_of_visitors_replaces_that_of_the_image(site, command):
     files = compose(f"web: {{build: ., command: {command}}}") | {"Dockerfile": DOCKERFILE + "CMD serve /data/a.db"}
     assert "SQLite" not in site.added(files)
+
+
+def test_the_full_path_of_a_database_outranks_its_bare_name(site):
+    dockerfile = DOCKERFILE + "ENV DATABASE_FILENAME=shop.db\nENV DATABASE_PATH=/data/$DATABASE_FILENAME"
+    assert "--data web:/data," in site.refused({"Dockerfile": dockerfile})
+    assert "deletes" not in site.added({}, "--data", "web:/data")

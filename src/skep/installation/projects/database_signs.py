@@ -130,15 +130,21 @@ def _sign_at(container: Container, text: str, path: str) -> Sign:
 
 
 def _named_databases(container: Container) -> Iterator[tuple[str, list[str]]]:
-    """Each variable that names an SQLite file, with the paths that it may mean."""
-    for variable, value in container.variables.items():
+    """Each variable that names an SQLite file, with the paths that it may mean.
+
+    A bare name such as `DB_FILE=a.db` does not count if another database variable has its full path.
+    """
+    named = container.variables.items()
+    values = [value for name, value in named if _DATABASE_VARIABLE.search(name) and not _SIDE_VARIABLE.search(name)]
+    for variable, value in named:
         if url := _SQLITE_URL.search(value):
             paths = _url_paths(url["path"])
         elif _DATABASE_VARIABLE.search(variable) and (file := _SQLITE_PATH.fullmatch(value)):
             paths = [file["path"]]
         else:
             continue
-        if paths and not _SIDE_VARIABLE.search(variable):
+        has_full_path = any(other.endswith(f"/{value}") and other.startswith(("/", "file:/")) for other in values)
+        if paths and not has_full_path and not _SIDE_VARIABLE.search(variable):
             yield variable, _in_workdir(container, paths)
 
 
