@@ -3,7 +3,7 @@
 The docstrings of `Finding` and `Checkup` become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from ipaddress import IPv4Network
 
@@ -160,6 +160,11 @@ class ContainerFiles:
     databases: tuple[DatabaseFile, ...] = ()
     is_layer_read: bool = False
     copies: frozenset[str] = frozenset()
+
+    def with_layer_of(self, earlier: "ContainerFiles") -> "ContainerFiles":
+        """Add the databases that an earlier look has found in the layer."""
+        in_layer = (file for file in earlier.databases if file.root == "/")
+        return replace(self, databases=(*self.databases, *in_layer))
 
 
 class Ipvs(StrEnum):

@@ -63,6 +63,10 @@ class RefusedError(SkepError):
     """The request is valid but would do harm. Nothing was changed."""
 
 
+class StopDeletesDataError(RefusedError):
+    """The work would stop a service that keeps data outside its named volumes."""
+
+
 class NoRoomError(RefusedError):
     """The work would fill a disk, and has not begun. The message says how to make room."""
 

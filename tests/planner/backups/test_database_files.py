@@ -178,3 +178,10 @@ def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_d
 def test_a_refusal_advises_only_an_image_that_the_service_lacks(writer: str, is_advised: bool) -> None:
     refusal = SavedFiles("shop_data", "shop_db", "postgres:latest", writer).refusal()
     assert ("give shop_db the image" in refusal, "--any-version" in refusal) == (is_advised, True)
+
+
+@pytest.mark.parametrize(("unsaved", "is_warned"), [("warn", True), ("block", False)])
+def test_a_policy_without_a_volume_warns_unless_skep_guards_the_stack(unsaved: str, is_warned: bool) -> None:
+    text = f"x-skep: {{backup: offsite, unsaved: {unsaved}}}\nservices: {{web: {{image: app}}}}"
+    told = notes(StackSpec("st", read(text).contents))
+    assert ("covers no volume" in told, "arning" in told) == (True, is_warned)

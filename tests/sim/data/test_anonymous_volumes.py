@@ -8,6 +8,7 @@ from skep.model.restic import HELPER_IMAGE
 from skep.model.spec import Key
 from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
+from skep.model.volume_views import VolumeRequest
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
 from tests.sim.database import VOLUME
 
@@ -190,3 +191,22 @@ async def test_skep_does_not_stop_a_service_with_a_guarded_database(shop):
         with pytest.raises(RefusedError, match=r"the database /app/db.sqlite3.*docker pause"):
             await command()
     assert tasks(shop) == before
+
+
+@with_shop
+async def test_the_pin_of_a_rescue_leads_to_a_copy_that_skep_cannot_see(shop):
+    notes = {"image": "web:1", "deploy": shop.db["deploy"]}
+    shop.file = {"x-skep": {"unsaved": "block"}, "services": {"notes": notes}, "volumes": {"notes-database": {}}}
+    await shop.core.commands.free(Key.parse("group/workers"), ANN)
+    await shop.send()
+    await shop.sim.converged(100)
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    home = shop.node("shop_notes").host.name
+    await shop.core.volumes.pin(VolumeRequest("other", "ann"), home)  # new volumes now prefer the other worker
+    with pytest.raises(RefusedError, match=f"`skep volume pin shop_notes-database {home}`"):
+        await shop.core.lifecycle.carry_out("stop", Key.parse("workload/shop_notes"), (), ANN)
+    await shop.core.volumes.pin(VolumeRequest("shop_notes-database", "ann"), home)
+    notes["volumes"] = ["notes-database:/database"]
+    await shop.send()
+    await shop.sim.converged(100)
+    assert shop.copies("shop_notes-database") == [home]

@@ -5,7 +5,9 @@ from typing import Any
 import pytest
 
 from skep.cli.errors import CommandError
+from skep.controller.node_facts.mounts import LIST_S
 from skep.model.risks import Road
+from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.source.followed import BAD
@@ -116,3 +118,63 @@ def test_without_the_guard_a_known_database_warns(roads: Roads) -> None:
             roads.laptop.post(f"/v1/stacks/shop/{verb}", {})
         )
         roads.laptop.run(roads.site.sleep(60))
+
+
+def test_a_deploy_by_hand_names_a_database_that_only_its_last_search_finds(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1"))
+    give_database(roads, "web:1")
+    result = roads.send(Road.BY_HAND, shop("web:2"))
+    assert (result.has_succeeded, result.told.count(LOSS)) == (True, 1), result.told
+
+
+def test_a_retry_does_not_delete_a_database_that_has_appeared_since(roads: Roads) -> None:
+    def behind_api(web: str, api: str) -> Stacks:
+        stacks = shop(web, depends_on={"api": {"condition": "service_healthy"}})
+        stacks["shop"]["services"]["api"] = {"image": api, "healthcheck": {"test": "true"}}
+        return stacks
+
+    roads.start(Road.INSTALL, behind_api("web:1", "web:1"))
+    assert not roads.send(Road.BY_HAND, behind_api("web:2", BAD)).has_succeeded
+    give_database(roads, "web:1")
+    assert LOSS in refusal(roads, "retry")
+
+
+def test_a_resume_does_not_delete_a_database_that_has_appeared_since(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1"))
+    roads.command("pause")
+    assert not roads.send(Road.INSTALL, shop("web:2")).has_succeeded
+    assert roads.laptop.get("/v1/stacks/shop")["generation"] == 2
+    give_database(roads, "web:1")
+    assert LOSS in refusal(roads, "resume")
+
+
+def test_a_failed_listing_does_not_lift_the_guard(roads: Roads, monkeypatch: pytest.MonkeyPatch) -> None:
+    roads.start(Road.INSTALL, shop("web:1"))
+    give_database(roads, "web:1")
+    refusal(roads, "stop")
+    monkeypatch.setattr(roads.site.core.doctor.mounts, "_list", lambda *_: roads.site.sleep(2 * LIST_S))
+    assert "would delete the database" in refusal(roads, "stop")
+    assert LOSS in roads.send(Road.INSTALL, shop("web:2")).told
+    assert roads.site.images()["web"] == "web:1"
+
+
+def test_the_backup_before_a_release_does_not_hold_a_rescue(roads: Roads) -> None:
+    def with_uploads(image: str, *mounts: str) -> Stacks:
+        stacks = shop(image, volumes=["uploads:/uploads", *mounts])
+        stacks["shop"]["volumes"]["uploads"] = {}
+        stacks["shop"]["x-skep"]["backup"] = REPOSITORY.name
+        return stacks
+
+    roads.start(Road.INSTALL, with_uploads("web:1"))
+    give_database(roads, "web:1")
+    roads.site.world.probes.copies[containers(roads)[0]] = "shop_web-database"
+    result = roads.send(Road.INSTALL, with_uploads("web:2", MOUNT))
+    assert (result.has_succeeded, roads.site.images()["web"]) == (True, "web:2"), result.told
+
+
+def test_the_rescue_of_one_replica_names_the_loss_of_the_other(roads: Roads) -> None:
+    roads.start(Road.INSTALL, shop("web:1", deploy={"replicas": 2}))
+    give_database(roads, "web:1")
+    roads.site.world.probes.copies[containers(roads)[0]] = "shop_web-database"
+    result = roads.send(Road.INSTALL, shop("web:1", volumes=[MOUNT], deploy={"replicas": 1}))
+    assert (result.has_succeeded, "another replica of shop_web" in result.told) == (True, True), result.told

@@ -90,7 +90,9 @@ def with_notes(view: View, notes: Mapping[Key, tuple[Remark, ...]]) -> View:
     own = notes.get(Key.parse(view.key), ())
     stack: StackPlanView | None = view.stack
     if stack:
-        return replace(view, stack=replace(stack, remarks=(*stack.remarks, *own)))
+        return replace(
+            view, stack=replace(stack, remarks=(*stack.remarks, *(one for one in own if one not in stack.remarks)))
+        )
     return replace(view, remarks=(*view.remarks, *own))
 
 

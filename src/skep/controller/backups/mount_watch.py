@@ -31,7 +31,10 @@ LAYER_INTERVAL_S = 3600.0
 """The longest pause between two searches of a layer."""
 
 RESCUE_S = 3600.0
-"""The time for which a database stays a problem after its container has gone, unless a new one shows more."""
+"""The time for which a database in an anonymous volume stays a problem after its container. Its rescue stops that."""
+
+SUCCESSOR_S = 180.0
+"""The same for one in a layer, which is gone by then. This lasts until the first search of a successor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +120,8 @@ class MountWatch:
         containers = report.of(files.service).containers
         if not isinstance(files, UnsavedDatabases):
             return not containers
-        if self._clock.monotonic_s() - self._confirmed_s[files.service] > RESCUE_S:
+        limit_s = RESCUE_S if any(folder.anonymous for folder in files.folders) else SUCCESSOR_S
+        if self._clock.monotonic_s() - self._confirmed_s[files.service] > limit_s:
             return False
         return not any(
             self._mounts.was_searched(container) or not every_layer(container) or files.are_volumes_in(container.mounts)

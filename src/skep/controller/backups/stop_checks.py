@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 
 from skep.controller.node_facts.mounts import RealMounts
-from skep.model.errors import RefusedError
+from skep.model.errors import StopDeletesDataError
 from skep.model.transfers import StoredTransfer, TransferStep
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.steps import StopCheck
@@ -23,7 +23,7 @@ class StopChecks:
     async def plan(self, stored: StoredTransfer, observed: TransferObservation) -> tuple[StoredTransfer, list[str]]:
         """Look at the services' real mounts for a plan. Returns the transfer with its warning, and the plan's notes.
 
-        Raises RefusedError if the stop would delete data. Without a stop, the snapshot only lacks such files.
+        Raises StopDeletesDataError. Without a stop, the snapshot only lacks such files.
         """
         transfer = stored.transfer
         report = await self.mounts.for_request(transfer.cluster, _services(stored, observed))
@@ -32,7 +32,7 @@ class StopChecks:
             missed = [f"the snapshot lacks {files.place}" for files in hidden]
             return replace(stored, transfer=replace(transfer, warning="; ".join(missed))), [*missed, *report.notes]
         if report.refusals:
-            raise RefusedError("\n".join(report.refusals))
+            raise StopDeletesDataError("\n".join(report.refusals))
         return stored, report.notes
 
     async def prepare(self, stored: StoredTransfer, observed: TransferObservation) -> StopCheck:

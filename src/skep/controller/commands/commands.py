@@ -278,6 +278,7 @@ class Commands:
     async def resume(self, key: Key, by: Caller) -> ChangeView:
         """Resume rollouts. After an automatic pause, retry the failed rollout as a new generation (W47)."""
         await self._writer.require_generation(key, by.if_generation)
+        await self._kinds[key.kind].admit_resume(await self._catalog.require(key))
         for one in await self._observations.owned_by(key):
             await self._resume(one.key, replace(by, if_generation=None))
         change = await self._resume(key, by)

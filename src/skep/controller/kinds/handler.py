@@ -97,6 +97,9 @@ class KindHandler(Protocol):
     def last_release(self, document: SpecDocument, record: Record) -> Revision:
         """The revision that a rollback returns to by default."""
 
+    async def admit_resume(self, document: SpecDocument) -> None:
+        """Raise RefusedError if the rollout that a pause has kept waiting would lose data."""
+
     async def scaled(self, document: SpecDocument, count: int) -> Update: ...
     async def retried(self, document: SpecDocument) -> Update: ...
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update: ...

@@ -126,6 +126,9 @@ class MemberKind(KindHandler):
         await self._parts.checks.validate("scale", spec)
         return Update(spec)
 
+    async def admit_resume(self, document: SpecDocument) -> None:
+        """Allow every resume. Only the services of stacks have guarded databases."""
+
     async def retried(self, document: SpecDocument) -> Update:
         return Update(spec_of(document.spec), again=True)
 

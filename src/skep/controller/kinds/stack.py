@@ -194,6 +194,9 @@ class StackKind(KindHandler):
     async def scaled(self, document: SpecDocument, count: int) -> Update:
         raise _has_no_count(document.key)
 
+    async def admit_resume(self, document: SpecDocument) -> None:
+        await self.requests.admit_resume(document)
+
     async def retried(self, document: SpecDocument) -> Update:
         spec, deploy = retried(document)
         await self.requests.admit_retry(spec, deploy)

@@ -12,6 +12,7 @@ import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from skep.controller.clusters.registry import NO_SWARM
@@ -70,6 +71,11 @@ def may_have_data(container: LiveContainer, mounts: Sequence[AnonymousMount] | N
     return container.has_data or mounts is not None
 
 
+def _is_among(container: LiveContainer, services: Collection[str] | None, node_id: str) -> bool:
+    """Whether it belongs to one of these services, and runs on this node. None and "" stand for any."""
+    return (services is None or container.service.name in services) and node_id in ("", container.node.id)
+
+
 class RealMounts:
     """Looks at the anonymous volumes and layers of containers, and remembers the results while the containers run.
 
@@ -94,6 +100,8 @@ class RealMounts:
         """By container ID, the monotonic time at which the last job that has read it began."""
         self._running: dict[str, set[str]] = {}
         """By cluster, the IDs of the containers at the last look. Others are forgotten."""
+        self._listed: dict[str, LiveContainer] = {}
+        """The containers as they were last listed, by ID. They stand in if a listing fails."""
         self._job_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.hurried: set[str] = set()
         self.listeners: list[Callable[[], None]] = []
@@ -136,7 +144,9 @@ class RealMounts:
         if containers is None:
             specs = (spec for spec in await self._pins.workloads(cluster) if services is None or spec.name in services)
             guarded = (spec for spec in specs if unsaved_of(spec) == "block" or any(map(is_kept, spec.mounts)))
-            return MountReport(unlisted={spec.name: why for spec in guarded})
+            earlier = (self._listed.get(id) for id in sorted(self._running.get(cluster, ())))
+            known = self.recall([one for one in earlier if one and _is_among(one, services, node_id)])
+            return replace(known, unlisted={spec.name: why for spec in guarded})
         unseen = {container.id: why for container in self.doubtful(containers, wanted, searched)}
         return mount_report(containers, self._known, unseen)
 
@@ -196,9 +206,11 @@ class RealMounts:
             for id in self._running.get(cluster, set()) - running:
                 self._known.pop(id, None)
                 self._searched_s.pop(id, None)
+                self._listed.pop(id, None)
                 self.hurried.discard(id)
             self._running[cluster] = running
-        return [container for container in containers if node_id in ("", container.node.id)]
+        self._listed |= {container.id: container for container in containers}
+        return [container for container in containers if _is_among(container, names, node_id)]
 
     async def _read(
         self, cluster: str, containers: Sequence[LiveContainer], wanted: Wanted, searched: Searched
@@ -252,9 +264,11 @@ class RealMounts:
                 unseen[id] = result
             elif id not in result:
                 unseen[id] = NoReport(Obstacle.ABSENT, f"the job has not found the mounts of container {id[:12]}")
-            else:
+            elif result[id].is_layer_read:
                 self._known[id] = result[id]
                 self._searched_s[id] = began_s
-                if not result[id].is_layer_read and every_layer(container):
+            else:
+                self._known[id] = result[id].with_layer_of(self._known.get(id, ContainerFiles()))
+                if every_layer(container):
                     unseen[id] = NoReport(Obstacle.OTHER, f"the job has not found the layer of container {id[:12]}")
         return unseen

@@ -22,7 +22,7 @@ from skep.model import suggest
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet
-from skep.model.errors import NotFoundError, RefusedError, UnavailableError, did_you_mean
+from skep.model.errors import NotFoundError, RefusedError, StopDeletesDataError, UnavailableError, did_you_mean
 from skep.model.remarks import as_notes
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
@@ -280,9 +280,12 @@ class StackTransferPlanner:
             try:
                 plan = await self.volumes.plan(volumes)
             except RefusedError as error:
-                if not (dumps and (request.must_be_quick or request.is_frequent)):
+                if request.never_stops and isinstance(error, StopDeletesDataError):  # as in the deploy of a rescue
+                    why = dumps_only.why_stopping(["a service with data outside its volumes"])
+                elif dumps and (request.must_be_quick or request.is_frequent):
+                    why = "; ".join(str(error).splitlines())
+                else:
                     raise
-                why = "; ".join(str(error).splitlines())
             else:
                 why = await self._why_without_files(request, plan, now_s)
                 if not why:

@@ -223,7 +223,7 @@ class StackRequests:
 
     async def rollback_obstacle(self, document: SpecDocument, spec: StackSpec, deploy: Deploy) -> str:
         """Why skep must not start this rollback by itself, or "": it would cost a guarded database."""
-        if all(service.options.unsaved != "block" for service in stack_of(document.spec).contents.services):
+        if not _has_guard(stack_of(document.spec)):
             return ""
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         if survey.unreachable:
@@ -232,11 +232,19 @@ class StackRequests:
 
     async def admit_retry(self, spec: StackSpec, rollback: Deploy | None) -> None:
         """Raise RefusedError if repeating the newest deploy would harm data."""
-        if any(one.mounts for one in workloads_of(spec, "")):
+        if _has_guard(spec) or any(one.mounts for one in workloads_of(spec, "")):
             await self._require_safe_retry(replace(await self._survey_stored(spec), rollback=rollback))
 
+    async def admit_resume(self, document: SpecDocument) -> None:
+        """Raise RefusedError if the deploy that a pause has kept waiting would delete a guarded database."""
+        if document.paused is None or document.removed or document.fault or current_deploy(document).succeeded:
+            return
+        spec = stack_of(document.spec)
+        if _has_guard(spec) and (faults := await self.risks.repeat_faults(await self._survey_stored(spec))):
+            raise RefusedError("\n".join([f"cannot resume {spec.key}:", *map(str, faults)]))
+
     async def _require_safe_retry(self, survey: StackSurvey) -> None:
-        if faults := await self._data_faults(survey):
+        if faults := [*await self._data_faults(survey), *await self.risks.repeat_faults(survey)]:
             heading = f"cannot retry {survey.spec.key}. Fix this, or deploy from the files:"
             raise RefusedError("\n".join([heading, *map(str, faults)]))
 
@@ -252,6 +260,8 @@ class StackRequests:
         survey = replace(await self._survey_stored(spec), rollback=rollback, is_repeat=True)
         if is_retry:
             await self._require_safe_retry(survey)
+        else:
+            await self.admit_resume(document)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
         return replace(plan.stack or StackPlanView(), remarks=tuple(cluster_remarks(survey, document)))
 
@@ -521,6 +531,11 @@ class StackRequests:
         earlier = earlier_settings(survey.before.history if survey.before else (), running)
         originals = (await self.services.observations.record(survey.spec.key)).volume_originals
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
+
+
+def _has_guard(spec: StackSpec) -> bool:
+    """Whether skep guards the databases that one of the stack's services has outside its volumes."""
+    return any(service.options.unsaved == "block" for service in spec.contents.services)
 
 
 def _changes_of(stack: str, plan: PlanView) -> tuple[str, ...]:

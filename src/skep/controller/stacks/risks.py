@@ -13,6 +13,7 @@ from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.doctor import AnonymousMount
+from skep.model.errors import Fault
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.views import PLAIN, ApplyOptions
@@ -49,16 +50,17 @@ class StackRisks:
         return judge_risks(survey.spec.name, risks, _acceptance(survey, options))
 
     async def judge_again(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
-        """Judge the guarded databases right before the deploy is stored. One may have appeared during its build.
+        """Judge the guarded databases right before the deploy is stored. One may have appeared during its build."""
+        return judge_risks(survey.spec.name, await self._of_guarded(survey, options), _acceptance(survey, options))
 
-        The remarks name only the services that could not be checked, since `judge` has given the others.
-        """
+    async def repeat_faults(self, survey: StackSurvey) -> list[Fault]:
+        """The guarded databases that a retry or a resume would delete. Its deploy was judged before they existed."""
+        risks = await self._of_guarded(survey, PLAIN)
+        return [Fault(risk.text) for risk in risks if risk.kind is RiskKind.GUARDED_DATABASE_LOST]
+
+    async def _of_guarded(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
         is_guarded = any(unsaved_of(spec) == "block" for spec in (*survey.workloads, *survey.deployed()))
-        risks = await self._of_containers(survey, options, is_last=True) if is_guarded else []
-        acceptance = _acceptance(survey, options)
-        unchecked = (risk for risk in risks if risk.kind is RiskKind.ANONYMOUS_FILES_UNCHECKED)
-        remarks = judge_risks(survey.spec.name, unchecked, acceptance).remarks
-        return Judgement(remarks, judge_risks(survey.spec.name, risks, acceptance).blocks)
+        return await self._of_containers(survey, options, is_last=True) if is_guarded else []
 
     async def judge_rollback(self, survey: StackSurvey) -> RollbackLosses:
         """Find the databases that a rollback would delete, or leave without their volume.

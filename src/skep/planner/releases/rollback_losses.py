@@ -15,7 +15,7 @@ from skep.model.suggest import SiteKind
 from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.live_containers import is_kept, unsaved_of
 from skep.planner.volumes.real_mounts import MountReport
-from skep.planner.volumes.unsaved_databases import is_rescue_volume
+from skep.planner.volumes.unsaved_databases import is_rescue_mount
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ def _dropped_mounts(
             continue
         dropped = (mount for mount in spec.mounts if is_kept(mount) and mount.source not in mounted[spec.name])
         for mount in dropped:
-            if is_rescue_volume(spec.name, mount.source) or mount.source in database_volumes(spec):
+            if is_rescue_mount(spec.name, mount) or mount.source in database_volumes(spec):
                 yield (
                     f"{spec.name} would run without its database in volume {mount.source}",
                     "To return to the older version with the data, restore that version in the files, keep the mount "

@@ -133,6 +133,7 @@ class PolicyEffects:
     databases: the services with `x-skep.database`.
     freezes: the services that a backup freezes if they write meanwhile.
     lacks_freeze: the policy asks for a freeze, and the cluster cannot do that. `data` has those members as stopped.
+    is_guarded: a service has `unsaved: block`, so a database outside the volumes would not go unnoticed.
     """
 
     policy: StackPolicy
@@ -144,6 +145,7 @@ class PolicyEffects:
     freezes: tuple[str, ...]
     lacks_freeze: bool
     has_builds: bool
+    is_guarded: bool
 
 
 def policy_effects(
@@ -172,8 +174,9 @@ def policy_effects(
     databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
     notes = tuple(file_notes(data.members, specs))
     has_builds = any(is_build(spec.image) for spec in services_of(stack, specs).values())
+    is_guarded = any(origin_of(spec).options.unsaved == "block" for spec in services_of(stack, specs).values())
     return PolicyEffects(
-        contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze, has_builds
+        contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze, has_builds, is_guarded
     )
 
 
@@ -196,6 +199,8 @@ def set_notes(
         yield Remark(_drill_note(stack, effects, now_s))
     elif effects.has_builds:
         yield Remark(f"stack {stack} saves its builds in repository {effects.policy.to}. Its policy covers no volume")
+    elif effects.is_guarded and not effects.data.outside:  # `skep add` gives a policy to a stack without data too
+        yield Remark(f"the backup policy of stack {stack} covers no volume yet")
     else:
         yield Remark.warning(f"keep the data in a named volume: the backup policy of stack {stack} covers no volume")
     yield from effects.file_notes

@@ -132,6 +132,10 @@ class UnsavedDatabases:
         """Whether these mounts have all volumes of the rescue."""
         return {folder.volume for folder in self.folders} <= {mount.source for mount in mounts if is_kept(mount)}
 
+    def is_rescued_by(self, spec: WorkloadSpec) -> bool:
+        """Whether this spec finishes the rescue. A new mount alone saves nothing, since its volume starts empty."""
+        return self.is_copied and self.are_volumes_in(spec.mounts)
+
     @property
     def place(self) -> str:
         verb = "is" if len(self.paths) == 1 else "are"
@@ -154,7 +158,8 @@ class UnsavedDatabases:
             steps = last_steps(self.container, self.folders)
             return f"finish the rescue, which has halted the service and copied the data. {steps}"
         steps = rescue_steps(self.container, self.folders)
-        return f"follow these steps. {steps}. If the data may be lost, {to_give_up(self.container, self.folders)}"
+        giving_up = to_give_up(self.container, is_disposed=self.has_guarded_volume)
+        return f"follow these steps. {steps}. If the data may be lost, {giving_up}"
 
     @property
     def note(self) -> str:
@@ -213,7 +218,7 @@ class MountReport:
     @property
     def warnings(self) -> list[str]:
         """Name the services that skep could not look at, although they may have guarded files."""
-        found = {name: ("files in anonymous volumes", why) for name, why in self.unlisted.items()}
+        found = {name: ("data outside its named volumes", why) for name, why in self.unlisted.items()}
         for container in self.containers:
             why = self.unseen.get(container.id)
             if why and container.unsaved == "block":
@@ -268,8 +273,13 @@ def _endangered(container: LiveContainer, found: ContainerFiles) -> Iterator[End
 def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
     """The risks of giving a service this spec. `is_replaced`: that is known to end one of its containers."""
     own = report.of(spec.name)
+    is_rescued = any(found.is_rescued_by(spec) for found in own.databases)
     for files in own.files:
-        if isinstance(files, UnsavedDatabases):
+        if isinstance(files, UnsavedDatabases) and is_rescued:
+            if not files.is_rescued_by(spec):
+                other = f"another replica of {spec.name}, on node {files.container.node.name},"
+                yield Risk(RiskKind.DATABASE_LOST, f"the rescue keeps one copy, and {other} loses {files.subject}")
+        elif isinstance(files, UnsavedDatabases):
             yield from _database_risks(files, spec, is_replaced=is_replaced)
         elif not is_disposable(spec.mounts, files.path):
             is_lost = is_replaced and files.is_guarded
@@ -278,12 +288,8 @@ def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) ->
 
 
 def _database_risks(found: UnsavedDatabases, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
-    """The risk of a service's databases, by the settings of its new spec. A deploy can thus give them up.
-
-    A new mount alone saves nothing, since its volume starts empty. It counts only with the rescue's copy.
-    """
-    is_rescued = found.is_copied and found.are_volumes_in(spec.mounts)
-    if is_rescued or all(is_disposable(spec.mounts, folder.target) for folder in found.folders):
+    """The risk of a service's databases, by the settings of its new spec. A deploy can thus give them up."""
+    if all(is_disposable(spec.mounts, folder.target) for folder in found.folders):
         return
     if is_replaced and found.has_guarded_volume:
         yield Risk(RiskKind.ANONYMOUS_FILES_LOST, found.note)

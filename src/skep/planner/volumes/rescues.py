@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 
 from skep.model import suggest
 from skep.model.engine import is_global
-from skep.model.json import list_at, number_at
+from skep.model.json import list_at, number_at, value_at
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.live_containers import LiveContainer
 from skep.planner.volumes.unsaved_databases import COPY_MARK, DatabaseFolder
@@ -36,14 +36,18 @@ def rescue_steps(container: LiveContainer, folders: Sequence[DatabaseFolder]) ->
 
 def last_steps(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> str:
     """The steps that remain once the copy is made."""
-    return f"{_edits(container, folders)}. Then {_to_deploy(container)}"
+    return f"{_edits(container, folders)}. Then {_to_deploy(container, folders)}"
 
 
-def to_give_up(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> str:
-    """The clause that says how to declare that the databases may be lost."""
-    if container.stack:
+def to_give_up(container: LiveContainer, *, is_disposed: bool) -> str:
+    """The clause that says how to declare that the databases may be lost.
+
+    `is_disposed`: only a disposable volume can say so, because the guard of anonymous volumes ignores `unsaved`.
+    """
+    if container.stack and not is_disposed:
         return "give the service `x-skep: {unsaved: ignore}`"
-    return f"mount a volume with `Disposable: true` at {listing([folder.target for folder in folders])}"
+    mark = "x-skep: {disposable: true}" if container.stack else "Disposable: true"
+    return f"make only the edits of step 1, and give the volume `{mark}`"
 
 
 def _edits(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> str:
@@ -59,6 +63,8 @@ def _edits(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> str:
     else:
         entries = (f"`{{Type: volume, Source: {folder.volume}, Target: {folder.target}}}`" for folder in folders)
         edit = f"In the workload's file, add {' and '.join(entries)} to Mounts"
+    if value_at(container.service.spec, "UpdateConfig", "FailureAction") == "rollback":
+        edit += ". Remove the failure action `rollback`, with which Swarm could drop the mount again"
     return ". ".join([edit, *_settings(container, folders)])
 
 
@@ -73,8 +79,13 @@ def _settings(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> It
         yield f"Change {listing(names) if names else 'its settings'} so that the application opens {listing(paths)}"
 
 
-def _to_deploy(container: LiveContainer) -> str:
-    return suggest.to_release(container.site, container.stack) if container.stack else "apply the file"
+def _to_deploy(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> str:
+    """The clause that starts the service on the copy. skep finds that without a pin only if it reaches the node."""
+    deploy = suggest.to_release(container.site, container.stack) if container.stack else "apply the file"
+    if is_global(container.service.spec):
+        return deploy
+    pins = (f"`skep volume pin {folder.volume} {shlex.quote(container.node.name)}`" for folder in folders)
+    return f"run {' and '.join(pins)}, and then {deploy}"
 
 
 def _copy_after_shutdown(container: LiveContainer, folders: Sequence[DatabaseFolder]) -> list[str]:
@@ -87,7 +98,7 @@ def _copy_after_shutdown(container: LiveContainer, folders: Sequence[DatabaseFol
         f"On node {node}, run: `docker create --name {holder} --volumes-from {id} busybox true`",
         f"If that has worked, run: `skep workload scale {container.service.name} 0 --wait`",
         f"On {node}, run: `{command}`",
-        f'If that prints "{_DONE}", {_to_deploy(container)}',
+        f'If that prints "{_DONE}", {_to_deploy(container, folders)}',
         f"Once you have checked the data, run on {node}: `docker rm -v {holder}`",
     ]
 
@@ -103,7 +114,7 @@ def _copy_while_halted(container: LiveContainer, folders: Sequence[DatabaseFolde
     command = suggest.chain(*map(_require_empty, folders), *halt, *copies, f"echo {_DONE}")
     return [
         f"On node {container.node.name}, halt the service until its next deploy, and copy the data: `{command}`",
-        f'If that prints "{_DONE}", {_to_deploy(container)}',
+        f'If that prints "{_DONE}", {_to_deploy(container, folders)}',
     ]
 
 

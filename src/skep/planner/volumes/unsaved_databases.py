@@ -17,6 +17,7 @@ from skep.model.database_images import is_database_server
 from skep.model.databases import is_within
 from skep.model.doctor import ContainerFiles, DatabaseFile
 from skep.model.images import unaliased
+from skep.model.spec import Mount
 from skep.planner.render.service_spec import image_of
 from skep.planner.volumes.live_containers import LiveContainer, is_kept
 
@@ -35,6 +36,7 @@ _SHARED_FOLDERS = ("/", "/home", "/opt", "/usr/local", "/usr/share", "/var", "/v
 """A small image may have no file in these, but the next version will."""
 
 _VOLUME_ENDING = "-database"
+_TARGET = "/database"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,9 +65,10 @@ def database_folders(container: LiveContainer, found: ContainerFiles) -> list[Da
     return [*_with_mounts(container, _merged(singles))]
 
 
-def is_rescue_volume(service: str, volume: str) -> bool:
-    """Whether a volume has a name that a rescue gives to those of this service."""
-    return bool(re.fullmatch(rf"{re.escape(service)}{_VOLUME_ENDING}(-\d+)?", volume))
+def is_rescue_mount(service: str, mount: Mount) -> bool:
+    """Whether a service's mount has the volume or the new target that a rescue would give it."""
+    has_volume = re.fullmatch(rf"{re.escape(service)}{_VOLUME_ENDING}(-\d+)?", mount.source)
+    return bool(has_volume or re.fullmatch(rf"{_TARGET}(-\d+)?/?", mount.target))
 
 
 def _is_expendable(path: str) -> bool:
@@ -133,7 +136,7 @@ def _with_mounts(container: LiveContainer, folders: Sequence[DatabaseFolder]) ->
     mounted = {mount.source for mount in container.mounts}
     volumes = (name for name in _numbered(container.service.name + _VOLUME_ENDING) if name not in mounted)
     taken = [folder.path for folder in folders]
-    targets = (path for path in _numbered("/database") if not (path in taken or container.mounts_within(path)))
+    targets = (path for path in _numbered(_TARGET) if not (path in taken or container.mounts_within(path)))
     for folder in folders:
         yield replace(folder, volume=next(volumes), target=next(targets) if folder.is_beside_code else folder.path)
 
