@@ -15,7 +15,7 @@ from skep.installation.projects.disk import open_project
 from skep.installation.projects.draft import STACK_FILE
 from skep.installation.projects.existing import Existing, read_existing
 from skep.installation.projects.questions import Answers
-from skep.installation.projects.stack_folder import find_destination, write_draft, write_update
+from skep.installation.projects.stack_folder import find_destination, undo_killed_update, write_draft, write_update
 from skep.installation.projects.update import Update, plan_update
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
@@ -78,6 +78,8 @@ def _add(name: str, directory: str, answers: Answers) -> None:
 def _update(name: str, directory: str | None, answers_for: Callable[[str], Answers]) -> None:
     folder = Folder.open()
     secrets = Secrets.unlock(folder)
+    if undo_killed_update(folder, name):
+        say(f"The last update of {name} was interrupted. Restored the files that it had replaced.")
     existing = read_existing(secrets, name, directory)
     root = directory or existing.project
     if not directory and not os.path.isdir(root):  # noqa: PTH112 - pathlib raises below an unreadable folder

@@ -12,5 +12,5 @@ rest on what each container will keep (`containers.py`), and on the project's da
 
 `update.py` makes the same draft for a stack that exists (`existing.py`), from the project with the stack's own secrets
 in it (`stand_ins.py`). It then keeps the user's edits, the variables (`kept_secrets.py`) and the volumes
-(`changes.py`). Only `stack_folder.py` writes.
+(`changes.py`). Only `stack_folder.py` writes, and a `journal.py` makes an update one step.
 """

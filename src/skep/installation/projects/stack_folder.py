@@ -1,10 +1,9 @@
 """Finds the place of a project's stack in an installation's folder, and writes the stack or its update there."""
 
-import os
 import shutil
 import signal
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,13 +12,14 @@ from skep.installation.copies import update_command
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.projects.addition import Destination
 from skep.installation.projects.draft import Draft
+from skep.installation.projects.journal import Journal, remove_empty
 from skep.installation.projects.update import Update
 from skep.installation.secrets import Secrets, previous_files
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.folder import COPIES_FILE, ENV_SECRET
+from skep.model.folder import ENV_SECRET
 from skep.settings.load import read_document
 from skep.specs.short_forms import name_fault
-from skep.system.files import lock_folder, read_limited, sync_folder, write_atomically
+from skep.system.files import lock_folder, read_limited, write_atomically
 
 _STOPS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT}
 
@@ -75,32 +75,34 @@ def _missing_secrets(draft: Draft, secrets: Secrets) -> list[str]:
 
 
 def write_update(update: Update, secrets: Secrets) -> None:
-    """Make all changes of an update, or none. Raises a SkepError.
-
-    The new files are written aside, and then only renamed. An error or a signal to stop undoes the renames.
-    """
+    """Make all changes of an update, or none. An error or a signal to stop undoes them. Raises a SkepError."""
     stacks = secrets.folder.stacks_path
     home = stacks / update.stack.name
-    with (
-        writing(home),
-        lock_folder(stacks),
-        _stops_deferred() as require_no_stop,
-        TemporaryDirectory(prefix=".add-", dir=stacks) as hidden,
-        ExitStack() as undo,
-    ):
+    with writing(home), lock_folder(stacks), _stops_deferred() as require_no_stop:
         _require_unchanged(update, secrets)
-        # The record is last. If the power fails before, a deploy still notices that the update is missing.
-        paths = sorted(update.files, key=lambda path: (update.files[path] is not None, path == COPIES_FILE))
-        aside = {path: Path(hidden, str(number)) for number, path in enumerate(paths)}
-        for path in paths:
-            _prepare(home / path, update.files[path], aside[path])
-        for name, value in update.secrets.items():
-            _put_secret(secrets, name, value, Path(hidden, f"secret-{name}"), undo)
-        for path in paths:
-            _put_file(home, path, aside[path], undo)
-        sync_folder(home)
-        require_no_stop()
-        undo.pop_all()
+        journal = Journal(home)
+        with journal.opened(update.files), ExitStack() as undo:
+            for name, value in update.secrets.items():
+                _put_secret(secrets, name, value, journal.path / f"secret-{name}", undo)
+            require_no_stop()
+            journal.commit()
+            undo.pop_all()
+
+
+def undo_killed_update(folder: Folder, name: str) -> bool:
+    """Restore a stack's files if its last update was killed, and return whether it was. Raises a SkepError.
+
+    The variables and secrets which that update has added stay, since the next one would add them again.
+    """
+    if name_fault(name):
+        return False
+    home = folder.stacks_path / name
+    journal = Journal(home)
+    with writing(home):
+        if not journal.path.is_dir():
+            return False
+        with lock_folder(folder.stacks_path):
+            return journal.close()
 
 
 @contextmanager
@@ -131,25 +133,14 @@ def _require_unchanged(update: Update, secrets: Secrets) -> None:
         raise RefusedError(f"{display_path(home)} or its secrets have changed in the meantime: run the command again")
 
 
-def _backup_of(aside: Path) -> Path:
-    return aside.with_suffix(".old")
-
-
-def _prepare(path: Path, content: bytes | None, aside: Path) -> None:
-    """Write a file's new and old content aside. An undo then needs no room on the disk."""
-    if content is not None:
-        write_atomically(aside, content, sync=True, mode=PUBLIC_MODE)
-    if path.is_file():
-        shutil.copy2(path, _backup_of(aside), follow_symlinks=False)
-
-
 def _put_secret(secrets: Secrets, name: str, value: bytes, backup: Path, undo: ExitStack) -> None:
+    """Write a secret, and tell `undo` how to take that back. `backup` is a free place for its old file."""
     path = secrets.path(name)
     exists = path.exists()
     if exists:
         shutil.copy2(path, backup, follow_symlinks=False)
     undo.callback(partial(backup.replace, path) if exists else partial(path.unlink, missing_ok=True))
-    undo.callback(_remove_empty, secrets.folder.secrets_path / "previous" / name, secrets.folder.secrets_path)
+    undo.callback(remove_empty, secrets.folder.secrets_path / "previous" / name, secrets.folder.secrets_path)
     earlier = set(previous_files(secrets.folder, name))
     undo.callback(_remove_previous, secrets, name, earlier)
     secrets.put(name, value, replace=exists)
@@ -159,32 +150,3 @@ def _remove_previous(secrets: Secrets, name: str, earlier: Collection[Path]) -> 
     """Remove the previous files of a secret, apart from the `earlier` ones."""
     for path in set(previous_files(secrets.folder, name)).difference(earlier):
         path.unlink()
-
-
-def _put_file(home: Path, name: str, aside: Path, undo: ExitStack) -> None:
-    path = home / name
-    backup = _backup_of(aside)
-    undo.callback(partial(_move, backup, path) if os.path.lexists(backup) else partial(_remove, path, home))
-    if aside.exists():
-        _move(aside, path)
-    else:
-        _remove(path, home)
-
-
-def _move(source: Path, path: Path) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    source.replace(path)
-
-
-def _remove(path: Path, top: Path) -> None:
-    if path.is_file():
-        path.unlink()
-    _remove_empty(path.parent, top)
-
-
-def _remove_empty(folder: Path, top: Path) -> None:
-    """Remove a folder and its parents below `top`, as far as they are empty. git would not keep them either."""
-    with suppress(OSError):
-        while folder != top:
-            folder.rmdir()
-            folder = folder.parent
