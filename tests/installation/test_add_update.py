@@ -1,13 +1,10 @@
 """`skep add --update`: a stack follows its project, and keeps its edits, its volumes and its variables."""
 
 import json
-import os
 import re
 import shlex
 import shutil
-import signal
 import subprocess
-import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -136,6 +133,12 @@ def test_the_mount_of_a_missing_dotenv_stays(secrets: Secrets, mount: str) -> No
     assert updated(secrets, {".env": None}).contents == before.contents
 
 
+def test_a_changed_build_is_named(secrets: Secrets) -> None:
+    added(secrets, {"compose.yaml": BUILT})
+    result = update({"compose.yaml": BUILT.replace("build: .", "build: {context: ., target: live}")})
+    assert "  changed web: build" in result.out.splitlines()
+
+
 def test_local_files_in_a_volumes_folder_raise_no_question(secrets: Secrets) -> None:
     added(secrets, web("volumes: [./uploads:/uploads]"))
     assert volumes(updated(secrets, {"uploads/a.jpg": "a"})) == {"/uploads": "path.uploads"}
@@ -204,6 +207,70 @@ def test_a_changed_secret_file_is_named_and_kept(secrets: Secrets) -> None:
     added(secrets, FILES, *MOUNTS)
     assert "skep secret set shop-token-txt --replace" in update({"token.txt": "other"}).err
     assert secrets.get("shop-token-txt") == b"hunter2\n"
+
+
+def test_settings_that_gain_a_password_become_a_secret(secrets: Secrets) -> None:
+    added(secrets, web("volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1"})
+    stack = updated(secrets, {"a.ini": "password = hunter2"})
+    assert [secret.content for secret in stack.contents.secrets] == [b"password = hunter2"]
+
+
+@pytest.mark.parametrize("text", [None, "a=1"])
+def test_settings_that_are_a_secret_stay_one(secrets: Secrets, text: str | None) -> None:
+    added(secrets, web("volumes: [./a.ini:/a.ini]") | {"a.ini": "password = s3cret-one"})
+    secrets.put("shop-a-ini", b"licence hunter2", replace=True)
+    before = current(secrets)
+    assert updated(secrets, {"a.ini": text}).contents == before.contents
+
+
+def test_a_clone_with_the_line_ends_of_windows_changes_nothing(secrets: Secrets) -> None:
+    files = web("volumes: [./run.sh:/run.sh]") | {"run.sh": "#!/bin/sh\ntrue\n"}
+    added(secrets, files)
+    assert (
+        "No file of shop was changed." in update({name: text.replace("\n", "\r\n") for name, text in files.items()}).out
+    )
+
+
+def test_a_script_that_loses_the_line_ends_of_windows_arrives(secrets: Secrets) -> None:
+    added(secrets, web("volumes: [./run.sh:/run.sh]") | {"run.sh": "#!/bin/sh\r\n"})
+    assert [config.content for config in updated(secrets, {"run.sh": "#!/bin/sh\n"}).contents.configs] == [
+        b"#!/bin/sh\n"
+    ]
+
+
+def link_staging() -> None:
+    """Make a second stack of links to all files of the first."""
+    Path("stacks/staging").mkdir()
+    for path in HOME.iterdir():
+        Path("stacks/staging", path.name).symlink_to(f"../shop/{path.name}")
+
+
+def run_link_advice(result: Result) -> None:
+    [command] = re.findall(r"`(ln -s .*?)`", result.err)
+    subprocess.run(shlex.split(command), check=True)
+
+
+@pytest.mark.slow
+def test_a_stack_of_links_follows_the_update_of_their_owner(secrets: Secrets) -> None:
+    added(secrets, web(""))
+    link_staging()
+    assert "update the stack that owns" in run_skep("add", "staging", "--update").err
+    run_link_advice(update(web("volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1"}))
+    assert "ln -s" not in update({}).err
+    _, staging = read_stacks(secrets.folder, secrets)
+    assert [config.content for config in staging.stack.contents.configs] == [b"a=1"]
+
+
+@pytest.mark.slow
+def test_a_second_stack_of_the_project_may_share_only_the_users_file(secrets: Secrets) -> None:
+    added(secrets, web("env_file: web.env") | {"web.env": "A=1\n"})
+    assert run_skep("add", "staging", str(PROJECT)).code == 0
+    Path("stacks/staging/compose.yaml").unlink()
+    Path("stacks/staging/compose.yaml").symlink_to("../shop/compose.yaml")
+    change(web("env_file: web.env, volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1", "web.env": "A=1\nB=2\n"})
+    assert run_skep("add", "staging", "--update").code == 0
+    assert [len(service(read.stack)["environment"]) for read in read_stacks(secrets.folder, secrets)] == [1, 2]
+    assert "ln -s" not in update({}).err
 
 
 def test_a_password_keeps_the_stacks_value(secrets: Secrets) -> None:
@@ -346,54 +413,6 @@ def test_only_an_added_stack_has_an_update() -> None:
     HOME.mkdir(parents=True)
     OWN.write_text(web("")["compose.yaml"])
     assert "not made by `skep add`" in update({}).err
-
-
-def prepare_large_update(secrets: Secrets) -> None:
-    added(secrets, FILES, *MOUNTS)
-    text = SHOP.replace("env_file: db.env", "env_file: [db.env, new.env]")
-    change({"compose.yaml": text, "new.env": "A=1", ".env": FILES[".env"] + "B=1\n"})
-    change({"conf/app.ini": None, "conf/more/b.ini": "b"})
-
-
-@pytest.mark.slow
-def test_a_failure_at_any_rename_leaves_the_folder_as_it_was(secrets: Secrets, monkeypatch: pytest.MonkeyPatch) -> None:
-    prepare_large_update(secrets)
-    real = os.replace
-    calls = []
-
-    def failing(source: str, target: str) -> None:
-        calls.append(target)
-        if len(calls) == number:
-            raise OSError(28, "No space left on device")
-        real(source, target)
-
-    monkeypatch.setattr(os, "replace", failing)
-    for number in range(1, 30):
-        calls.clear()
-        if update({}).code == 0:
-            assert number > 10
-            return
-    pytest.fail("no update succeeded")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_a_signal_between_two_renames_leaves_the_folder_as_it_was(secrets: Secrets, stop: signal.Signals) -> None:
-    prepare_large_update(secrets)
-    before = contents(Path())
-    script = f"""
-import os, runpy, sys
-real = os.replace
-def replace(source, target):
-    real(source, target)
-    if str(target).endswith("generated.yaml"):
-        os.kill(os.getpid(), {int(stop)})
-os.replace = replace
-runpy.run_path(os.path.join(os.path.dirname(sys.executable), "skep"), run_name="__main__")
-"""
-    done = subprocess.run([sys.executable, "-c", script, "add", "shop", "--update"], capture_output=True, check=False)
-    assert done.returncode in (-stop, 128 + stop), done.stderr
-    assert contents(Path()) == before
 
 
 def refusal(secrets: Secrets) -> str:

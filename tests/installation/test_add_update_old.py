@@ -10,6 +10,8 @@ import pytest
 
 from skep.installation.copies import digest_of
 from skep.installation.secrets import Secrets
+from skep.installation.stack_files import read_stacks
+from tests.cli.shell import run_skep
 from tests.engines.git import commit
 from tests.installation.test_add_command import secrets, service
 from tests.installation.test_add_update import (
@@ -20,12 +22,15 @@ from tests.installation.test_add_update import (
     append,
     change,
     current,
+    link_staging,
     refusal,
+    run_link_advice,
     update,
     updated,
     volumes,
     warnings,
 )
+from tests.installation.test_add_update_writes import check_each_state
 
 __all__ = ["secrets"]
 
@@ -146,3 +151,26 @@ def test_a_lone_dockerfile_gains_an_include(secrets: Secrets) -> None:
     assert update({"Dockerfile": "FROM scratch\n"}).code == 0
     assert OWN.read_text() == f"{written}\ninclude:\n  - ./generated.yaml\n"
     assert volumes(updated(secrets, {"Dockerfile": "FROM scratch\nVOLUME /data\n"})) == {"/data": "path.data"}
+
+
+@pytest.mark.slow
+def test_no_deploy_reads_a_part_of_the_first_update(secrets: Secrets, monkeypatch: pytest.MonkeyPatch) -> None:
+    change({"compose.yaml": ORIGINAL + "  cache: {image: redis}\n"})
+    check_each_state(secrets, monkeypatch, *CODE)
+
+
+@pytest.mark.parametrize("files", [{}, {"web.env": "TOKEN=local\n"}])
+def test_a_renamed_stack_keeps_the_secrets_of_its_old_name(secrets: Secrets, files: dict[str, str | None]) -> None:
+    change(files)
+    home = HOME.rename("stacks/store")
+    names = secrets.names()
+    assert run_skep("add", "store", "--update", *CODE).code == 0
+    assert secrets.names() == names
+    assert "shop-web-env.age" in (home / "generated.yaml").read_text()
+
+
+def test_a_staging_stack_of_links_is_told_its_new_link(secrets: Secrets) -> None:
+    link_staging()
+    assert "is a link" in run_skep("add", "staging", "--update", *CODE).err
+    run_link_advice(update({}, *CODE))
+    assert len(read_stacks(secrets.folder, secrets)) == 2

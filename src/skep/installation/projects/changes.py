@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.routing import find_listeners
@@ -32,8 +33,8 @@ class _Mount:
 
 def service_changes(before: Stack, after: Stack) -> Iterator[str]:
     """A line for each service that is added, removed or changed. It names keys and variables, and no value."""
-    old = before.project.section("services")
-    new = after.project.section("services")
+    old = _definitions(before)
+    new = _definitions(after)
     yield from (f"added {name}" for name in new if name not in old)
     yield from (f"removed {name}" for name in old if name not in new)
     for name in (name for name in new if name in old):
@@ -43,6 +44,13 @@ def service_changes(before: Stack, after: Stack) -> Iterator[str]:
             keys[keys.index("environment")] = f"environment ({', '.join(variables)})"
         if keys:
             yield f"changed {name}: {', '.join(keys)}"
+
+
+def _definitions(stack: Stack) -> dict[str, dict[str, Any]]:
+    """The services by name. The reader leaves their `build` unread, and has its merged keys in the stack's builds."""
+    builds = {build.service: build.keys for build in stack.builds}
+    services = stack.project.section("services")
+    return {name: {**service, "build": builds.get(name)} for name, service in services.items()}
 
 
 def _differing(old: Mapping[str, object], new: Mapping[str, object]) -> list[str]:

@@ -29,6 +29,7 @@ _SETTINGS = {"compose": True, "unsaved": "block"}
 """The `x-skep` of every new stack."""
 _STEM_MAX = 60
 """Leaves room for a number in a secret's name."""
+_NUMBER = r"(?:-\d+)?"
 _LINE_MAX = 4096
 
 
@@ -77,13 +78,11 @@ class Previous:
         return self.record.passwords if self.record else {}
 
     def secrets_of(self, stack: str, file: str) -> list[str]:
-        """The names of the secrets that stand for a file of the project."""
-        unrecorded = re.compile(rf"{re.escape(_secret_stem(stack, file))}(?:-\d+)?")
-        return [
-            name
-            for name, kept in self.secrets.items()
-            if kept.file == file or (not kept.file and unrecorded.fullmatch(name))
-        ]
+        """The names of the secrets that stand for a file of the project. Without a record, their names tell."""
+        recorded = [name for name, kept in self.secrets.items() if kept.file == file]
+        unrecorded = [name for name, kept in self.secrets.items() if not kept.file]
+        stem = re.escape(_secret_stem(_first_name(stack, file, unrecorded), file))
+        return recorded + [name for name in unrecorded if re.fullmatch(stem + _NUMBER, name)]
 
 
 class Draft:
@@ -142,7 +141,9 @@ class Draft:
             raise RefusedError(f"a service reads {name}, whose name is reserved for the stack's own file")
         if place not in self.copies and self.project.files.is_ignored(path):
             self.warnings.append(f"the project's git ignores {name}: check its copy for passwords before you commit")
-        self.copies[place] = content
+        # git on Windows gives files other line ends, which would break a script and replace its containers.
+        has_other_line_ends = content.replace(b"\r\n", b"\n") == self.previous.copies.get(place)
+        self.copies[place] = self.previous.copies[place] if has_other_line_ends else content
         included = self.project.included
         original = posixpath.relpath(included.get(path, path), self.directory)
         self.copied_from[place] = Origin(original, digest_of(content), is_included=path in included)
@@ -192,6 +193,15 @@ class Draft:
 
 def _secret_stem(stack: str, file: str) -> str:
     return "-".join([stack, *re.findall(r"[a-z0-9]+", file.lower())])[:_STEM_MAX]
+
+
+def _first_name(stack: str, file: str, secrets: Sequence[str]) -> str:
+    """The name under which a stack was added. The secrets of a renamed stack still begin with it."""
+    if any(name.startswith(f"{stack}-") for name in secrets):
+        return stack
+    pattern = re.compile(f"(.+){re.escape(_secret_stem('', file))}{_NUMBER}")
+    # The shortest, since `shop-db-web-env` stands for db/web.env.
+    return min((found[1] for found in map(pattern.fullmatch, secrets) if found), key=len, default=stack)
 
 
 def _require_text(path: str) -> str:

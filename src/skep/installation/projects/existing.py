@@ -85,6 +85,14 @@ class Existing:
         """The path of a copy's original in the project's folder, wherever that has moved."""
         return _in_project(Path(self.destination.directory), self.record, origin)
 
+    def followers(self) -> list[Path]:
+        """The folders of the other stacks that link to the user's file, and have no `generated.yaml` of their own."""
+        own = Path(self.destination.directory, self.own_name)
+        files = (path for name in FILE_NAMES for path in own.parents[1].glob(f"[!.]*/{name}"))
+        links = (path for path in files if path != own and os.path.realpath(path) == os.path.realpath(own))
+        corrections = (path.with_name(GENERATED_FILE) for path in links)
+        return sorted(path.parent for path in corrections if path.is_symlink() or not path.exists())
+
 
 def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existing:
     """The stack of this name. `directory` is the project's new place, if any. Raises a SkepError."""
@@ -93,6 +101,7 @@ def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existin
     folder = folder_files(secrets.folder, secrets)
     own = StackText(_content(folder, name, own_name) or b"")
     generated = _content(folder, name, GENERATED_FILE)
+    _require_no_link(home / (own_name if generated is None else GENERATED_FILE))
     origins = _origins(folder, home)
     record = _inferred_record(own, origins, home) if generated is None else _stored_record(generated, home)
     if not record.project and not directory:
@@ -141,6 +150,13 @@ def _own_name(stacks: Path, name: str) -> str:
         advice = did_you_mean(name, known) or ": to add it, leave out --update"
         raise NotFoundError(f"the folder has no stack {name}{advice}")
     return known[name]
+
+
+def _require_no_link(path: Path) -> None:
+    """Raise RefusedError if the file with the corrections is another stack's, as that of a staging stack may be."""
+    if path.is_symlink():
+        advice = "update the stack that owns that file, and this one follows"
+        raise RefusedError(f"{display_path(path)} is a link to {display_path(path.resolve())}: {advice}")
 
 
 def _content(folder: FolderFiles, stack: str, file: str) -> bytes | None:
@@ -221,8 +237,8 @@ def _last_content(copy: Path, original: Path | None) -> bytes | None:
 def _kept_secrets(
     secrets: Secrets, stack: str, record: AddRecord, corrections: StackText
 ) -> Iterator[tuple[str, KeptSecret]]:
-    """The secrets that `add` has made for the stack, and that still exist."""
-    named = [name for name in corrections.secrets() if name.startswith(f"{stack}-")]
+    """The secrets that `add` has made for the stack, and that still exist. After a rename, any may be one of them."""
+    named = [name for name in corrections.secrets() if name.startswith(f"{stack}-")] or corrections.secrets()
     present = secrets.names()
     readers = {
         service: corrections.secrets("services", service, "env_file") for service in corrections.names("services")

@@ -16,13 +16,16 @@ from skep.specs.compose.shapes import Section
 def needs_secret(draft: Draft, path: str, content: bytes) -> bool:
     """Whether a settings file must be encrypted for its passwords. Warns of one that no secret can hold.
 
-    A file of which the stack already has a copy stays one.
+    In an update, a secret stays a secret, and a copy that already has a password stays a copy.
     """
-    if posixpath.normpath(draft.place(path)) in draft.previous.copies or not _passwords(content):
+    name = draft.project.files.relative(path)
+    if draft.previous.secrets_of(draft.name, name):
+        return True
+    old_copy = draft.previous.copies.get(posixpath.normpath(draft.place(path)), b"")
+    if _passwords(old_copy) or not _passwords(content):
         return False
     if len(content) < DATA_KIB_LIMIT["secrets"] * 1024:
         return True
-    name = draft.project.files.relative(path)
     draft.warnings.append(f"the copy of {name} has a password, and is too large for a secret: move the password out")
     return False
 

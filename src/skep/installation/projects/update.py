@@ -1,5 +1,6 @@
 """Plans the update of a stack from its project: the files and secrets to write, or the questions that are open."""
 
+import os
 import posixpath
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
@@ -7,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from skep.installation.copies import NO_VERSION, Origin, digest_of, is_edited, version_of
+from skep.installation.folder import display_path
 from skep.installation.projects.addition import make_draft
 from skep.installation.projects.changes import port_warnings, require_same_volumes, service_changes, volume_warnings
 from skep.installation.projects.decisions import decide
@@ -70,6 +72,7 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
     stack = _read_updated(existing, files, secrets)
     require_same_volumes(existing.stack, stack, existing.own_file)
     warnings = [*_losses(draft, existing, stack), *stand_ins.changes.warnings, *draft.warnings]
+    warnings += _missing_links(draft, existing)
     known = {(warning.path, warning.message) for warning in existing.stack.warnings}
     return Update(
         stack,
@@ -222,6 +225,16 @@ def _losses(draft: Draft, existing: Existing, stack: Stack) -> Iterator[str]:
             yield f"the stack no longer reads the secret {name}, which stays in the folder"
     if existing.record.had_one_layer:
         yield from leftover_warnings(existing.own, StackText(draft.generated_text().encode()), own_file)
+
+
+def _missing_links(draft: Draft, existing: Existing) -> Iterator[str]:
+    """Name the files that a staging stack lacks. A missing settings file would become an empty volume there."""
+    entries = sorted({GENERATED_FILE, *(place.partition("/")[0] for place in draft.copies)})
+    for folder in existing.followers():
+        if missing := [entry for entry in entries if not os.path.lexists(folder / entry)]:
+            targets = [f"../{existing.name}/{entry}" for entry in missing]
+            command = shlex.join(["ln", "-s", *targets, display_path(folder)])
+            yield f"{folder.name} shares the file of {existing.name}, and lacks {', '.join(missing)}: run `{command}`"
 
 
 def _secret_notes(draft: Draft, absent: Sequence[str]) -> Iterator[str]:
