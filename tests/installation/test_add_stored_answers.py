@@ -28,7 +28,7 @@ def test_the_advised_update_adds_the_volume(site, files, flags):
     [command] = re.findall(r"`skep (add shop --update .*)`", site.added(files, *flags))
     result = run_skep(*shlex.split(command.replace("PATH", "/app/media")))
     assert result.code == 0, result.err
-    assert "does not get the files that a running container has" in result.err
+    assert result.err.count("does not get the files") == 1
     assert "/app/media" in site.volumes()
 
 
@@ -96,3 +96,12 @@ def test_the_answers_for_a_removed_mount_and_service_are_dropped(site):
     warnings = site.added(compose("web: {build: .}"), "--update")
     assert "the answer .=code no longer suits a mount" in warnings
     assert "no longer has the service db" in warnings
+
+
+def test_an_update_misses_the_code_only_until_the_user_chooses_another_stage(site):
+    files = compose("web: {build: {target: dev}, volumes: ['.:/app']}")
+    site.added(files | {"Dockerfile": "FROM a AS dev\nFROM dev AS final\nCOPY . ."}, *CODE)
+    assert "lack its code" in site.added({}, "--update")
+    own = Path("stacks/shop/compose.yaml")
+    own.write_text(own.read_text() + "services: {web: {build: {target: final}}}\n")
+    assert "lack its code" not in site.added({}, "--update")

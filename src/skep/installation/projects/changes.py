@@ -98,11 +98,13 @@ def volume_warnings(before: Stack, after: Stack) -> Iterator[str]:
     for name, mount in old.items():
         if name not in new:
             yield f"{mount.service} no longer has the volume {name} at {mount.target}. Its data stays on the hosts"
-    for name, mount in new.items():
-        if name not in old and mount.service in before.project.section("services"):
+    mounted = {(mount.service, mount.name) for mount in _mounts(before)}
+    for mount in _mounts(after):
+        if (mount.service, mount.name) not in mounted and mount.service in before.project.section("services"):
             advice = 'To keep them, see "Bring existing data" in docs/deploy.md before you deploy'
+            rescue = "For a database, `skep status` names the way"
             lost = f"the files that {mount.service} has written in {mount.target}"
-            yield f"the new volume {name} does not get {lost}. {advice}"
+            yield f"the new volume {mount.name} does not get {lost}. {advice}. {rescue}"
 
 
 def _mounts(stack: Stack) -> Iterator[_Mount]:

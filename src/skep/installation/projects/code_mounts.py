@@ -39,6 +39,8 @@ def code_warnings(project: Project, answers: Answers) -> Iterator[str]:
             path = project.files.relative(source)
             if not container.builder:
                 yield f"{name} no longer mounts {path}, and has no `build` that could supply its files"
+            elif container.builder in answers.own_builds:
+                continue  # the user has chosen another Dockerfile or stage
             elif container.stage.base and not _supplies(project, container, container.stage, source):
                 file = project.files.relative(dockerfile_of(project, container.builder))
                 loss = f"{name} will lack its code: it no longer mounts {path}, and {file} does not copy it"

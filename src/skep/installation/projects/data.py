@@ -248,12 +248,8 @@ def _misplaced_warning(container: Container, mount: Section, sign: Sign | None) 
 def _new_volume_warnings(
     containers: Mapping[str, Container], answers: Answers, stored: Answers | None
 ) -> Iterator[str]:
-    for name, added in answers.volumes.items():
+    """Name the volumes that a first `add` gives to database servers. An update names its own in `changes.py`."""
+    for name, added in answers.volumes.items() if stored is None else ():
         for folder in added:
-            if stored is not None and folder not in stored.volumes.get(name, ()):
-                yield (
-                    f"the new volume of {name} at {folder} does not get the files that a running container has there. "
-                    "If there are any, save them before you deploy: for a database, `skep status` names the way"
-                )
-            elif stored is None and server_folder(containers[name]) and folder not in answers.data.get(name, ()):
+            if server_folder(containers[name]) and folder not in answers.data.get(name, ()):
                 yield f"{name} keeps its data in {folder}, where the project has no volume. The stack mounts one there"

@@ -93,6 +93,7 @@ class Answers:
     has_no_data: `none` is the answer for each service that is not in `data`.
     is_interactive: a user is there to answer the optional questions too.
     own_mounts: by service, the targets of the mounts that the user has written into an existing stack.
+    own_builds: the services whose `build` the user has changed there.
 
     No flag sets the following. They are inferred once, and then stored, because each clone has other untracked files.
 
@@ -111,6 +112,7 @@ class Answers:
     has_no_data: bool = False
     is_interactive: bool = False
     own_mounts: Mapping[str, Collection[str]] = field(default_factory=dict)
+    own_builds: Collection[str] = ()
     empty_folders: tuple[str, ...] = ()
     dotenv_mounts: tuple[str, ...] = ()
     volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -56,7 +56,8 @@ class Update:
 def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Update | list[Question]:
     """The update, or the questions to answer first. Raises InvalidError or RefusedError."""
     destination = existing.destination
-    answers = replace(_without_route(answers, existing), own_mounts=_own_mounts(existing))
+    own_builds = [build.service for build in existing.stack.builds if build.place.file == existing.own_file]
+    answers = replace(_without_route(answers, existing), own_mounts=_own_mounts(existing), own_builds=own_builds)
     stand_ins = StandIns(local, existing, answers)
     decisions = decide(stand_ins.files(), existing.name, destination.defaults, answers, existing.answers)
     if isinstance(decisions, list):
