@@ -11,6 +11,7 @@ Read `addition.py` first. It has `project.py` read the project, `decisions.py` a
 rest on what each container will keep (`containers.py`), and on the project's databases (`database_signs.py`).
 
 `update.py` makes the same draft for a stack that exists (`existing.py`), from the project with the stack's own secrets
-in it (`stand_ins.py`). It then keeps the user's edits, the variables (`kept_secrets.py`) and the volumes
-(`changes.py`). Only `stack_folder.py` writes, and a `journal.py` makes an update one step.
+in it (`stand_ins.py`). It then keeps the user's edits (`edited_copies.py`), the variables (`kept_secrets.py`,
+`moved_values.py`) and the volumes (`changes.py`).
+Only `stack_folder.py` writes, and a `journal.py` makes an update one step.
 """

@@ -8,10 +8,9 @@ from pathlib import Path
 
 from skep.installation.checkout import git_output
 from skep.installation.projects.draft import Draft, KeptSecret
-from skep.installation.projects.own_file import StackText
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.samples import committed_text, sample_marks
-from skep.model.folder import ENV_FILE, ENV_SECRET
+from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.env_edits import EnvText, Line, LiteralText, decode_variables
 from skep.specs.compose.env_files import parse_dotenv
@@ -38,18 +37,17 @@ class SecretChanges:
         """The stack's `.env` with the new variables of the project's. Raises InvalidError or RefusedError."""
         file = files.relative(path)
         local = EnvText(decode_variables(files.content(path), file), file)
-        values = _values(local)
+        values = variables_of(local)
         committed = committed_text(path)
         published = {word for name, value in values.items() for word in passwords_of(name, value) if word in committed}
         marks = sample_marks(values, published)
         marked = local.joined([*(line.text for line in local.lines), marks]).encode()
-        return self._merged(EnvText, "", kept or KeptSecret(b""), marked, files, path)
+        return self._merged(self.stack + ENV_SECRET, kept or KeptSecret(b""), marked, files, path)
 
     def merged_secrets(self, draft: Draft, absent: Collection[str]) -> dict[str, bytes]:
         """The values that the draft's secrets get. `absent` are the files that this computer lacks."""
         files = draft.project.files
         values = dict(draft.secrets)
-        generated = StackText(draft.generated_text().encode())
         for name, local in draft.secrets.items():
             if name.endswith(ENV_SECRET):
                 continue
@@ -57,33 +55,28 @@ class SecretChanges:
             path = absolute(files.root, file)
             kept = draft.previous.secrets.get(name)
             if kept is None:
-                values[name] = self._with_inherited(draft, generated, name)
                 self.notes.append(f"Encrypted {file} as the new secret {name}.")
             elif file in absent:
                 values[name] = kept.value
             elif kept.services:
-                values[name] = self._merged(LiteralText, name, kept, local, files, path)
+                values[name] = self._merged(name, kept, local, files, path)
             else:
                 values[name] = kept.value
                 self._compare_file(name, kept.value, local, path)
         return values
 
-    def _merged(
-        self, form: type[EnvText], secret: str, kept: KeptSecret, local: bytes, files: ProjectFiles, path: str
-    ) -> bytes:
-        """A secret's variables with the new ones of its file. `secret` is empty for the stack's `.env`."""
+    def _merged(self, secret: str, kept: KeptSecret, local: bytes, files: ProjectFiles, path: str) -> bytes:
+        """A secret's variables with the new ones of its file."""
         file = files.relative(path)
         is_ignored = files.is_ignored(path)
-        ours = form(decode_variables(kept.value, secret or ENV_FILE), secret or ENV_FILE)
-        theirs = form(decode_variables(local, file), file)
+        ours = env_text(secret, kept.value)
+        theirs = type(ours)(decode_variables(local, file), file)
         new = [name for name in theirs.names() if name not in ours.names()]
-        removed = {
-            name for content in kept.earlier for name in re.findall(r"([\w.-]+)[ \t]*=", decode(content, "replace"))
-        }
+        removed = _assigned_names(kept.earlier)
         taken = [name for name in new if name not in removed and (not is_ignored or self._is_newly_used(name))]
         if left := [name for name in new if name not in taken]:
             self.warnings.append(f"the stack lacks {', '.join(left)} of {file}. {self._advice(secret, left)}")
-        self._compare_variables(secret, _values(ours), _values(theirs), file)
+        self._compare_variables(secret, variables_of(ours), variables_of(theirs), file)
         self._name_dropped(secret, set(ours.names()).difference(theirs.names()), path, file)
         if not taken:
             return kept.value
@@ -103,15 +96,11 @@ class SecretChanges:
     def _name_dropped(self, secret: str, only_ours: set[str], path: str, file: str) -> None:
         """Name the variables that the project has deleted. Only its history tells them from the user's own."""
         if only_ours and (dropped := sorted(only_ours & _deleted_names(Path(path)))):
-            advice = f"If nothing needs them, run `{self._command('unset', secret, dropped)}`"
+            advice = f"If nothing needs them, run `{env_command('unset', self.stack, secret, dropped)}`"
             self.warnings.append(f"the stack keeps {', '.join(dropped)}, which {file} no longer has. {advice}")
 
     def _advice(self, secret: str, names: Sequence[str]) -> str:
-        return f"To set a variable, run `{self._command('set', secret, names[:1])}`"
-
-    def _command(self, verb: str, secret: str, names: Sequence[str]) -> str:
-        flags = ["--file", secret] if secret else []
-        return shlex.join(["skep", "env", verb, self.stack, *flags, *names])
+        return f"To set a variable, run `{env_command('set', self.stack, secret, names[:1])}`"
 
     def _compare_file(self, secret: str, kept: bytes, local: bytes, path: str) -> None:
         if kept != local:
@@ -120,21 +109,17 @@ class SecretChanges:
                 f"the stack keeps its secret {secret}, although its file differs. To take that, run `{command}`"
             )
 
-    def _with_inherited(self, draft: Draft, generated: StackText, name: str) -> bytes:
-        """A new secret's value. After the rename of an `env_file`, its variables keep the values of the old one."""
-        services = {
-            one for one in generated.names("services") if name in generated.secrets("services", one, "env_file")
-        }
-        inherited: dict[str, str] = {}
-        for old, kept in draft.previous.secrets.items():
-            if any(old not in generated.secrets("services", one, "env_file") for one in services & kept.services):
-                inherited |= _values(LiteralText(decode_variables(kept.value, old), old))
-        if not inherited:
-            return draft.secrets[name]
-        file = draft.origins[name]
-        text = LiteralText(decode_variables(draft.secrets[name], file), file)
-        self._compare_variables(name, inherited, _values(text), file)
-        return text.changed({one: inherited[one] for one in text.names() if one in inherited}).encode()
+
+def env_command(verb: str, stack: str, secret: str, names: Sequence[str]) -> str:
+    """The `skep env` command for variables in one of a stack's secrets."""
+    flags = [] if secret.endswith(ENV_SECRET) else ["--file", secret]
+    return shlex.join(["skep", "env", verb, stack, *flags, *names])
+
+
+def env_text(secret: str, content: bytes) -> EnvText:
+    """A secret's variables. Only the stack's `.env` has quotes. Raises InvalidError."""
+    form = EnvText if secret.endswith(ENV_SECRET) else LiteralText
+    return form(decode_variables(content, secret), secret)
 
 
 def words_in(contents: Iterable[bytes]) -> set[str]:
@@ -144,7 +129,12 @@ def words_in(contents: Iterable[bytes]) -> set[str]:
 
 def as_dotenv(literal: bytes, secret: str) -> bytes:
     """A secret that services read literally, with the quotes of a project's file. Raises InvalidError."""
-    return EnvText("", secret).changed(_values(LiteralText(decode_variables(literal, secret), secret))).encode()
+    return EnvText("", secret).changed(variables_of(env_text(secret, literal))).encode()
+
+
+def _assigned_names(contents: Iterable[bytes]) -> set[str]:
+    """The variables in a secret's earlier values, which may be no valid files of variables."""
+    return {name for content in contents for name in re.findall(r"([\w.-]+)[ \t]*=", decode(content, "replace"))}
 
 
 def _deleted_names(path: Path) -> set[str]:
@@ -154,7 +144,8 @@ def _deleted_names(path: Path) -> set[str]:
     return set(re.findall(r"(?m)^-(?:export )?([\w.-]+)[ \t]*=", history))
 
 
-def _values(text: EnvText) -> dict[str, str]:
+def variables_of(text: EnvText) -> dict[str, str]:
+    """The values, as a service gets them."""
     if isinstance(text, LiteralText):
         return {line.name: line.text.removesuffix("\n").partition("=")[2] for line in text.lines if line.is_assignment}
     values: dict[str, str] = {}

@@ -5,16 +5,16 @@ import posixpath
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 
-from skep.installation.copies import NO_VERSION, Origin, digest_of, is_edited, version_of
 from skep.installation.folder import display_path
 from skep.installation.projects.addition import make_draft
 from skep.installation.projects.changes import port_warnings, require_same_volumes, service_changes, volume_warnings
 from skep.installation.projects.decisions import decide
 from skep.installation.projects.differences import stack_warnings
 from skep.installation.projects.draft import STACK_FILE, Draft
+from skep.installation.projects.edited_copies import keep_edited_copies
 from skep.installation.projects.existing import Existing
+from skep.installation.projects.moved_values import with_moved_values
 from skep.installation.projects.own_file import StackText, leftover_warnings, with_generated
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.questions import Answers, Question
@@ -23,7 +23,6 @@ from skep.installation.projects.trial import Changes, read_changed, read_draft
 from skep.model.databases import is_within
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
-from skep.specs.compose.host import absolute
 from skep.specs.compose.reader import Stack
 from skep.specs.compose.shapes import EXTENSION
 
@@ -59,20 +58,26 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
     own_builds = [build.service for build in existing.stack.builds if build.place.file == existing.own_file]
     answers = replace(_without_route(answers, existing), own_mounts=_own_mounts(existing), own_builds=own_builds)
     stand_ins = StandIns(local, existing, answers)
-    decisions = decide(stand_ins.files(), existing.name, destination.defaults, answers, existing.answers)
+    try:
+        decisions = decide(stand_ins.files(), existing.name, destination.defaults, answers, existing.answers)
+    except InvalidError as error:
+        advice = f"If a variable is missing, give it to the stack with `skep env set {existing.name} NAME`."
+        raise InvalidError([*error.faults, Fault(advice)]) from error
     if isinstance(decisions, list):
         return decisions
     draft = make_draft(decisions, destination, existing.previous)
     read_draft(draft, destination.defaults)
     _keep_record(draft, existing)
-    _keep_edited_copies(draft, existing, local)
+    keep_edited_copies(draft, existing, local)
     old_secrets = _secret_values(existing)
     merged = stand_ins.changes.merged_secrets(draft, stand_ins.absent)
     secrets = {name: value for name, value in merged.items() if value != old_secrets.get(name)}
     files = _changed_files(draft, existing)
-    stack = _read_updated(existing, files, secrets)
+    offered = _read_updated(existing, files, secrets)
+    secrets, moves = with_moved_values(existing.stack, offered, old_secrets, secrets)
+    stack = _read_updated(existing, files, secrets) if moves else offered
     require_same_volumes(existing.stack, stack, existing.own_file)
-    warnings = [*_losses(draft, existing, stack), *stand_ins.changes.warnings, *draft.warnings]
+    warnings = [*_losses(draft, existing, stack), *moves, *stand_ins.changes.warnings, *draft.warnings]
     warnings += _missing_links(draft, existing)
     known = {(warning.path, warning.message) for warning in existing.stack.warnings}
     return Update(
@@ -114,65 +119,6 @@ def _keep_record(draft: Draft, existing: Existing) -> None:
     kept = {name: secret.file for name, secret in existing.previous.secrets.items() if secret.file}
     secrets = dict(sorted({**kept, **draft.record.secrets}.items()))
     draft.record = replace(draft.record, secrets=secrets, had_one_layer=existing.record.had_one_layer)
-
-
-def _keep_edited_copies(draft: Draft, existing: Existing, local: ProjectFiles) -> None:
-    """Leave the files that the user has edited as they are, and as outdated as they are. Raises RefusedError."""
-    for place, origin in draft.copied_from.items():
-        path = absolute(draft.directory, origin.original)
-        old = existing.origins.get(place)
-        if old is None:
-            _require_unedited(place, origin, existing)
-        elif place in existing.edited:
-            if existing.in_project(old) != local.relative(path):
-                raise RefusedError(_lost_edits(place, existing))
-            draft.copies[place] = existing.previous.copies[place]
-            draft.copied_from[place] = replace(old, original=origin.original)
-            _keep_version(draft, place, existing, local.content(path) if local.below(path) is None else None)
-    originals = {local.relative(absolute(draft.directory, one.original)) for one in draft.copied_from.values()}
-    for place in sorted(existing.edited.difference(draft.copies)):
-        old = existing.origins[place]
-        if old.is_included or existing.in_project(old) in originals:
-            raise RefusedError(_lost_edits(place, existing))
-        draft.warnings.append(f"{existing.label(place)} stays, since it has edits, but it is no copy any more")
-
-
-def _require_unedited(place: str, origin: Origin, existing: Existing) -> None:
-    """Raise RefusedError if a new copy would replace a file of the user's."""
-    home = existing.destination.directory
-    if existing.content(place) is not None and is_edited(
-        Path(home, place), origin, Path(absolute(home, origin.original))
-    ):
-        advice = "move it away, or make it equal to that file, and run the command again"
-        raise RefusedError(f"{existing.label(place)} would be overwritten by the project's file of that name: {advice}")
-
-
-def _lost_edits(place: str, existing: Existing) -> str:
-    advice = f"move them to {existing.own_name} or to the project, restore the copy, and run the command again"
-    return f"{existing.label(place)} has edits, and another file would take its place: {advice}"
-
-
-def _keep_version(draft: Draft, place: str, existing: Existing, original: bytes | None) -> None:
-    """Record the version that an edited copy was made from, and warn if the project has a later one."""
-    if original is None:
-        return
-    origin = draft.copied_from[place]
-    is_current = digest_of(original) in (origin.copied, origin.reviewed)
-    version = digest_of(original)
-    if place in draft.record.versions:
-        version = version_of(original)
-        is_current = is_current or version in (existing.record.versions.get(place), origin.reviewed)
-        recorded = version if is_current else existing.record.versions.get(place, NO_VERSION)
-        passwords = {**existing.record.passwords, **draft.record.passwords}
-        draft.record = replace(draft.record, versions={**draft.record.versions, place: recorded}, passwords=passwords)
-    if not is_current:
-        copy = existing.label(place)
-        command = shlex.join(["diff", "-u", copy, absolute(draft.directory, origin.original)])
-        draft.warnings.append(
-            f"{copy} has edits, so it is NOT updated, although its original has changed. See `{command}`. "
-            f"Move the edits to {existing.own_name}, delete the copy, and run the command again. Or change it by "
-            f'hand, and set its "reviewed" to "{version}" in {existing.label(COPIES_FILE)}'
-        )
 
 
 def _secret_values(existing: Existing) -> dict[str, bytes]:
