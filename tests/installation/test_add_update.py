@@ -375,6 +375,15 @@ def test_an_edited_copy_stays_until_it_is_deleted(secrets: Secrets) -> None:
     assert service(updated(secrets, web("user: ann") | {"stack.yml": None}))["user"] == "ann"
 
 
+def test_a_deleted_copy_that_git_lacks_returns_without_its_passwords(secrets: Secrets) -> None:
+    added(secrets, web("environment: {DB_PASSWORD: s3cret-one}"))
+    run_skep("env", "set", "shop", "DB_PASSWORD=hunter2")
+    COPY.unlink()
+    stack = updated(secrets, web("environment: {DB_PASSWORD: s3cret-one, MAIL_PASSWORD: s3cret-two}"))
+    assert service(stack)["environment"] == {"DB_PASSWORD": "hunter2", "MAIL_PASSWORD": "s3cret-two"}
+    assert "s3cret" not in COPY.read_text()
+
+
 def test_files_of_the_user_are_neither_overwritten_nor_removed(secrets: Secrets) -> None:
     added(secrets, web("volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1"})
     append(OWN, "services: {web: {volumes: [./a.ini:/other.ini]}}\n")

@@ -110,14 +110,17 @@ def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existin
     originals = {place: Path(project, _in_project(home, record, origin)) for place, origin in origins.items()}
     places = list(filter(_is_inside, [*origins, *record.versions, *own.included_copies()]))
     present = {place: content for place in places if (content := _content(folder, name, place)) is not None}
-    deleted = {place: _last_content(home / place, originals.get(place)) for place in places if place not in present}
+    # Users delete a copy to give up its edits.
+    deleted = [place for place in places if place not in present]
+    committed = {place: content for place in deleted if (content := _committed(home / place)) is not None}
+    # An original only helps to read the old stack. As a previous copy, it would keep its passwords in the clear.
+    restored = {place: committed.get(place) or _original(originals.get(place)) for place in deleted}
     edited = frozenset(
         place
         for place in origins.keys() & present.keys()
         if (home / place).is_symlink() or is_edited(home / place, origins[place], originals[place])
     )
     kept = dict(_kept_secrets(secrets, name, record, own if generated is None else StackText(generated)))
-    copies = present | {place: content for place, content in deleted.items() if content is not None}
     has_plain_dotenv = os.path.lexists(home / ENV_FILE)
     return Existing(
         Destination(name, str(home), secrets.folder.marker.defaults, ()),
@@ -126,12 +129,12 @@ def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existin
         own,
         record,
         _answers(record, home),
-        Previous(record, kept, copies),
+        Previous(record, kept, present | committed),
         origins,
         edited,
         _dotenv(secrets, name, is_plain=has_plain_dotenv),
         has_plain_dotenv,
-        _read_stack(folder, name, deleted, own_name if generated else ""),
+        _read_stack(folder, name, restored, own_name if generated else ""),
     )
 
 
@@ -224,13 +227,16 @@ def _inferred_record(own: StackText, origins: Mapping[str, Origin], home: Path) 
     raise RefusedError(f"{display_path(home)} was not made by `skep add`, so it has no project to follow")
 
 
-def _last_content(copy: Path, original: Path | None) -> bytes | None:
-    """A deleted copy as git has it, or else its original. Users delete a copy to give up its edits."""
-    parent = next(folder for folder in copy.parents if folder.is_dir())
-    if (committed := git_output(parent, "show", f"HEAD:./{copy.relative_to(parent)}")) is not None:
-        return os.fsencode(committed)
+def _committed(path: Path) -> bytes | None:
+    """A deleted file as git has it."""
+    parent = next(folder for folder in path.parents if folder.is_dir())
+    text = git_output(parent, "show", f"HEAD:./{path.relative_to(parent)}")
+    return None if text is None else os.fsencode(text)
+
+
+def _original(path: Path | None) -> bytes | None:
     with suppress(OSError):
-        return read_limited(original) if original else None
+        return read_limited(path) if path else None
     return None
 
 

@@ -39,8 +39,8 @@ class StandIns:
         self._names = self._visible_names(answers)
         chosen = self._compose_files(answers)
         self._dotenv_path = posixpath.join(posixpath.dirname(chosen[0]) if chosen else local.root, ENV_FILE)
-        old_texts = (existing.previous.copies[place] for place in self._compose_copies())
-        self.changes = SecretChanges(existing.name, words_in(old_texts), words_in(map(local.content, chosen)))
+        new_words = words_in(map(local.content, chosen))
+        self.changes = SecretChanges(existing.name, self._old_words(new_words), new_words)
         if hidden := sorted(set(local.names).difference(self._names)):
             self.changes.warnings.append(
                 f"the stack still uses only the {DOCKERFILE}. For {', '.join(hidden)}, pass -c"
@@ -56,10 +56,13 @@ class StandIns:
         is_lone = self._existing.is_lone and not answers.files and DOCKERFILE in names
         return [name for name in names if not is_compose_file(name)] if is_lone else names
 
-    def _compose_copies(self) -> list[str]:
+    def _old_words(self, new_words: set[str]) -> set[str]:
+        """The words in the copies of the Compose files. If a copy is lost, no word counts as new."""
         existing = self._existing
         included = [place for place, origin in existing.origins.items() if origin.is_included]
-        return [place for place in (*included, *existing.record.versions) if place in existing.previous.copies]
+        places = {*included, *existing.record.versions}
+        copies = existing.previous.copies
+        return words_in(copies[place] for place in places) if places <= copies.keys() else new_words
 
     def _compose_files(self, answers: Answers) -> list[str]:
         """The paths of the Compose files that the update will read. Empty while that is an open question.
