@@ -1,9 +1,10 @@
 """An image's `VOLUME` hides a real PostgreSQL from its named volume. No stop may delete its rows or logs."""
 
 import json
+import os
 import re
+import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -21,6 +22,7 @@ from tests.engines.postgres import DATA
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 POSTGRES, APP = "skep/official-postgres:1", "skep/two-volumes:1"
+IMAGE_FIELD = "{{.Spec.TaskTemplate.ContainerSpec.Image}}"
 ON_WORKER = {"replicas": 1, "placement": {"constraints": ["node.role==worker"]}}
 
 
@@ -98,24 +100,24 @@ def test_a_covered_volume_is_a_problem_and_nothing_stops_its_database(shop: Stac
         ("stack", "stop", "shop"),
         ("drain", node(shop, "worker")),
     ):
-        assert f"add the mount `db-data:{DATA}`" in said(shop, *command, code=1)
+        assert f"add `db-database:{DATA}`" in said(shop, *command, code=1)
     assert (shop.tasks(), sql(shop, "SELECT count(*) FROM rows")) == (tasks, "1000")
 
 
-def test_the_steps_of_the_guide_keep_every_row(shop: Stack, tmp_path: Path) -> None:
-    refusal = said(shop, "volume", "backup", "shop_data", code=1)
-    [(container, path)] = re.findall(r"`docker cp -a (\w+):(\S+) ", refusal)
-    on_worker(shop, "cp", "-a", f"{container}:{path}", str(tmp_path / "saved"))
-    assert (tmp_path / "saved/PG_VERSION").exists()
-    on_worker(shop, "create", "--name", "rescue", "--volumes-from", container, POSTGRES)
-    shop.world.skep.run("workload", "scale", "shop_db", "0", *WAIT)
-    copy = ("--entrypoint", "cp", POSTGRES, "-a", f"{DATA}/.", "/new")
-    on_worker(shop, "run", "--rm", "--volumes-from", "rescue", "-v", "shop_db-data:/new", *copy)
-    shop.services["db"]["volumes"].append(f"db-data:{DATA}")
-    shop.objects["volumes"]["db-data"] = shop.objects["volumes"]["data"]
-    shop.deploy()
-    on_worker(shop, "rm", "-v", "rescue")
-    assert "Warning" not in said(shop, "volume", "backup", "shop_db-data", *WAIT, code=0)
+def test_the_printed_rescue_keeps_every_row(shop: Stack) -> None:
+    rescue = said(shop, "volume", "backup", "shop_data", code=1).partition("If the data may be lost")[0]
+    on_worker(shop, "tag", shop.docker("service", "inspect", "--format", IMAGE_FIELD, "shop_app"), "busybox")
+    variables = os.environ | {"DOCKER_HOST": f"unix://{shop.world.socket(shop.world.machines('workers')[0])}"}
+    shop.services["db"]["volumes"].append(f"db-database:{DATA}")
+    shop.objects["volumes"]["db-database"] = shop.objects["volumes"]["data"]
+    for command in re.findall(r"`((?:docker|skep) [^`]+)`", rescue):
+        if command.startswith("skep stack deploy"):
+            shop.deploy()
+        elif command.startswith("skep"):
+            shop.world.skep.run(*command.split()[1:])
+        else:
+            subprocess.run(["sh", "-c", command], env=variables, check=True)
+    assert "Warning" not in said(shop, "volume", "backup", "shop_db-database", *WAIT, code=0)
     assert sql(shop, "SELECT count(*) FROM rows") == "1000"
     eventually(lambda: is_reported(shop), False, poll_s=3)
 

@@ -259,7 +259,7 @@ def test_the_rescue_of_sqlite_beside_the_code_keeps_every_row(notes: Notes) -> N
         eventually(lambda: len(confirmed) > before, True)
     assert notes.rows("/sqlite") >= set(confirmed)
     eventually(lambda: f"{notes.name}_web" in notes.problems(), False, poll_s=3)
-    assert "would run without its database" in laptop.skep("rollback", notes.name, "--yes", exits=1)
+    assert "would run without its database" in laptop.skep("rollback", notes.name, exits=1)
     [copy] = re.findall(r"`(docker [^`]+)`", advice)
     assert notes.host.call(f"{copy} || exit 9").returncode == 9
     assert notes.rows("/sqlite") >= set(confirmed)
