@@ -384,6 +384,14 @@ def test_a_deleted_copy_that_git_lacks_returns_without_its_passwords(secrets: Se
     assert "s3cret" not in COPY.read_text()
 
 
+def test_an_original_that_was_copied_by_hand_loses_its_passwords(secrets: Secrets) -> None:
+    added(secrets, web("environment: {DB_PASSWORD: s3cret-one}"))
+    run_skep("env", "set", "shop", "DB_PASSWORD=hunter2")
+    shutil.copy(PROJECT / "compose.yaml", COPY)
+    assert service(updated(secrets, {}))["environment"] == {"DB_PASSWORD": "hunter2"}
+    assert "s3cret" not in COPY.read_text()
+
+
 def test_files_of_the_user_are_neither_overwritten_nor_removed(secrets: Secrets) -> None:
     added(secrets, web("volumes: [./a.ini:/a.ini]") | {"a.ini": "a=1"})
     append(OWN, "services: {web: {volumes: [./a.ini:/other.ini]}}\n")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from skep.installation.add_record import AddRecord
 from skep.installation.checkout import git_output
-from skep.installation.copies import Origin, decode_origins, is_edited
+from skep.installation.copies import Origin, decode_origins, digest_of, is_edited
 from skep.installation.folder import display_path
 from skep.installation.projects.addition import Destination
 from skep.installation.projects.draft import COPIES_FOLDER, KeptSecret, Previous
@@ -121,6 +121,8 @@ def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existin
         if (home / place).is_symlink() or is_edited(home / place, origins[place], originals[place])
     )
     kept = dict(_kept_secrets(secrets, name, record, own if generated is None else StackText(generated)))
+    by_hand = _copied_by_hand(record, origins, present) - edited
+    copies = {place: content for place, content in (present | committed).items() if place not in by_hand}
     has_plain_dotenv = os.path.lexists(home / ENV_FILE)
     return Existing(
         Destination(name, str(home), secrets.folder.marker.defaults, ()),
@@ -129,7 +131,7 @@ def read_existing(secrets: Secrets, name: str, directory: str | None) -> Existin
         own,
         record,
         _answers(record, home),
-        Previous(record, kept, present | committed),
+        Previous(record, kept, copies),
         origins,
         edited,
         _dotenv(secrets, name, is_plain=has_plain_dotenv),
@@ -225,6 +227,12 @@ def _inferred_record(own: StackText, origins: Mapping[str, Origin], home: Path) 
     if isinstance(context, str) and own.node(EXTENSION, "compose"):
         return AddRecord(context, had_one_layer=True)
     raise RefusedError(f"{display_path(home)} was not made by `skep add`, so it has no project to follow")
+
+
+def _copied_by_hand(record: AddRecord, origins: Mapping[str, Origin], present: Mapping[str, bytes]) -> set[str]:
+    """The changed copies of Compose files, if variables stand for passwords. After a `cp`, they must do so again."""
+    places = origins.keys() & record.versions.keys() & present.keys() if record.passwords else ()
+    return {place for place in places if digest_of(present[place]) != origins[place].copied}
 
 
 def _committed(path: Path) -> bytes | None:
