@@ -145,6 +145,7 @@ def test_the_volume_of_postgresql_moves_to_the_path_of_its_version(site, version
     files = compose(f"db: {{{keys}}}", "volumes: {pg: }")
     warnings = site.added(files)
     assert f"at {right}, in place of {written}" in warnings
+    assert "where the project has no volume" not in warnings
     assert "`load`" not in warnings
     assert site.volumes("db") == {right: key}
 

@@ -567,7 +567,7 @@ COMMANDS = (
         "add:add",
         [
             argument("name", metavar="NAME"),
-            argument("directory", metavar="DIR", completes="file", unless=("update",)),
+            argument("directory", metavar="[DIR]", completes="file", unless=("update",)),
             switch("update", "--update", help="Take over the project's changes. DIR is needed only if it has moved."),
             option(
                 "files",
@@ -593,7 +593,7 @@ COMMANDS = (
                 "--data",
                 metavar="SERVICE:PATH",
                 many=True,
-                help="Keep this folder of a container in a volume. `none` says that there is no such folder.",
+                help="Keep this folder of a container in a volume. `none` or SERVICE:none says that there is none.",
             ),
         ],
         client=False,

@@ -250,6 +250,7 @@ def _new_volume_warnings(
 ) -> Iterator[str]:
     """Name the volumes that a first `add` gives to database servers. An update names its own in `changes.py`."""
     for name, added in answers.volumes.items() if stored is None else ():
-        for folder in added:
+        moved = {mount.get("source") for mount in containers[name].service.get("volumes", ())}
+        for folder in (folder for folder, source in added.items() if source not in moved):
             if server_folder(containers[name]) and folder not in answers.data.get(name, ()):
                 yield f"{name} keeps its data in {folder}, where the project has no volume. The stack mounts one there"
