@@ -567,7 +567,7 @@ COMMANDS = (
         "add:add",
         [
             argument("name", metavar="NAME"),
-            argument("directory", metavar="[DIR]", completes="file", unless=("update",)),
+            argument("directory", metavar="DIR", completes="file", unless=("update",)),
             switch("update", "--update", help="Take over the project's changes. DIR is needed only if it has moved."),
             option(
                 "files",

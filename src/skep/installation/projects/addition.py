@@ -8,7 +8,7 @@ from pathlib import Path
 from skep.installation.copies import NO_VERSION, version_of
 from skep.installation.hidden_code import with_hidden_code_warnings
 from skep.installation.projects.decisions import Decisions, decide, take_decisions
-from skep.installation.projects.differences import stack_warnings
+from skep.installation.projects.differences import gap_warnings, stack_warnings
 from skep.installation.projects.draft import Draft, Previous
 from skep.installation.projects.encryption import take_files
 from skep.installation.projects.project import ProjectFiles, escaped
@@ -56,7 +56,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     # A fresh draft hides only the code that was dropped on purpose.
     stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
-    draft.warnings += stack_warnings(draft, stack, decisions)
+    draft.warnings += (*stack_warnings(draft, stack, decisions), *gap_warnings(stack))
     return Addition(draft, stack)
 
 

@@ -79,6 +79,11 @@ class Container:
         return bool(shared) and self.program == other.program
 
 
+def source_of(project: Project, mount: Section) -> str:
+    """The volume or the host's path of a mount. A path of the project is written as `./path` from its folder."""
+    return f"./{project.files.relative(mount['source'])}" if RELATIVE in mount else str(mount.get("source", ""))
+
+
 def target_of(mount: Section) -> str:
     """The normalized path of a mount in its container."""
     return posixpath.normpath(str(mount.get("target", "")))

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from itertools import chain, count
 
-from skep.installation.projects.containers import Container, find_containers, target_of
+from skep.installation.projects.containers import Container, find_containers, source_of, target_of
 from skep.installation.projects.database_signs import SQLITE_ENDINGS, Sign, find_sign, is_server_kept, server_folder
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import NO_DATA, Answers, Flag, MountKind, Question, code_fault
@@ -125,10 +125,8 @@ def _with_server_volume(project: Project, answers: Answers, container: Container
     mount = _misplaced_mount(container)
     if mount is None:
         source = _new_path(project, answers, container.name, folder.mount_point, "")
-    elif RELATIVE in mount:
-        source = f"./{project.files.relative(mount['source'])}"
-    elif mount["type"] == "volume" and "volume" not in mount:
-        source = mount["source"]
+    elif RELATIVE in mount or (mount["type"] == "volume" and "volume" not in mount):
+        source = source_of(project, mount)
     else:
         return answers
     return _with_volume(answers, container.name, folder.mount_point, source)
@@ -229,7 +227,7 @@ def data_warnings(project: Project, stack: str, answers: Answers, stored: Answer
             yield f"{sign.text}. Each release deletes that data, unless the application is set to keep it in {given[0]}"
         elif sign and sign.is_firm:
             yield f"{sign.text}. You have answered {NO_DATA}, so each release deletes that data"
-    yield from _new_volume_warnings(containers, answers, stored)
+    yield from _new_volume_warnings(project, containers, answers, stored)
 
 
 def update_command(stack: str, service: str, folder: str) -> str:
@@ -246,11 +244,11 @@ def _misplaced_warning(container: Container, mount: Section, sign: Sign | None) 
 
 
 def _new_volume_warnings(
-    containers: Mapping[str, Container], answers: Answers, stored: Answers | None
+    project: Project, containers: Mapping[str, Container], answers: Answers, stored: Answers | None
 ) -> Iterator[str]:
     """Name the volumes that a first `add` gives to database servers. An update names its own in `changes.py`."""
     for name, added in answers.volumes.items() if stored is None else ():
-        moved = {mount.get("source") for mount in containers[name].service.get("volumes", ())}
+        moved = {source_of(project, mount) for mount in containers[name].service.get("volumes", ())}
         for folder in (folder for folder, source in added.items() if source not in moved):
             if server_folder(containers[name]) and folder not in answers.data.get(name, ()):
                 yield f"{name} keeps its data in {folder}, where the project has no volume. The stack mounts one there"

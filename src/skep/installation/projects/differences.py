@@ -37,7 +37,6 @@ def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator
         yield from _listener_warnings(draft.project, decisions.route, decisions.answers.domain)
     yield from _external_warnings(stack)
     yield from _host_warnings(draft)
-    yield from _gap_warnings(stack)
 
 
 def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:
@@ -73,8 +72,8 @@ def _external_warnings(stack: Stack) -> Iterator[str]:
                 yield f"a plan refuses the stack unless the external {kind} {key} exists on the Swarm. {advice}"
 
 
-def _gap_warnings(stack: Stack) -> Iterator[str]:
-    """The services whose releases interrupt a domain.
+def gap_warnings(stack: Stack) -> Iterator[str]:
+    """The services whose releases interrupt a domain. Only a first `add` prints these, since each plan does too.
 
     Only the user can let two containers share a volume: no file of a project shows that it will never hold SQLite.
     """

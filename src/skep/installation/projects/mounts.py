@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.installation.projects.containers import Container, find_containers, target_of
+from skep.installation.projects.containers import Container, find_containers, source_of, target_of
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
 from skep.installation.projects.images import CODE_FILE, context_of
@@ -128,7 +128,7 @@ def take_mounts(draft: Draft, answers: Answers) -> None:
 def _is_replaced(draft: Draft, service: str, mount: Section, added: Mapping[str, str]) -> bool:
     """Whether an added volume takes the place of a project's mount, and warn if that is unexpected."""
     target = target_of(mount)
-    source = f"./{draft.project.files.relative(mount['source'])}" if RELATIVE in mount else mount.get("source", "")
+    source = source_of(draft.project, mount)
     if target in added:
         if source not in ("", added[target]):
             cause = "a new volume would hide its data"
