@@ -56,6 +56,12 @@ class DjangoProject:
             previous.with_stem(f"{self.release:04}_release").write_text(text)
         commit(self.source, f"Release {self.release}")
 
+    def commit_volume(self, mount: str) -> None:
+        """Give `web` one more mount in the project's own Compose file."""
+        file = self.source / "compose.yaml"
+        file.write_text(file.read_text().replace("./media:/app/media", f"./media:/app/media, {mount}"))
+        commit(self.source, "Add a volume")
+
     def move_in(self) -> str:
         """Write an installation's folder that is ready for `skep install`. Returns all output of `skep add`."""
         laptop = self.laptop

@@ -1,4 +1,4 @@
-"""A Django project moves onto one host with `init`, `add` and `install`, is backed up, and gets a release."""
+"""A Django project moves onto one host with `init`, `add` and `install`, is backed up, released and updated."""
 
 import re
 
@@ -39,4 +39,13 @@ def test_a_django_project_reaches_https_and_a_passed_drill(laptop: Laptop) -> No
         steps = re.findall(r"^  (\w[\w ]*?) +\d+ s", screen, re.MULTILINE)
         assert steps == ["built", "backed up", "migrate", "serving", "watched"]
         assert project.state() == state | {"release": 2, "migrations": 2}
+
+        project.commit_volume("./exports:/app/exports")
+        assert f"skep add {STACK} --update" in laptop.skep("deploy", STACK, "--yes", exits=1)
+        assert "changed web: volumes" in laptop.skep("add", STACK, "--update")
+        laptop.skep("deploy", STACK, "--yes")
+        laptop.skep("exec", STACK, "web", "--", "touch", "/app/exports/report")
+        assert "album_path.exports" in laptop.skep("volume", "ls")
+        assert project.state() == state | {"release": 2, "migrations": 2}
+        assert "UnsavedDatabase" not in laptop.skep("status", "-o", "json")
         assert SECRET_PREFIX not in laptop.screen + laptop.server_logs()
