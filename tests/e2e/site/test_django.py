@@ -9,6 +9,8 @@ from tests.e2e.site.django_project import STACK, django_project
 from tests.e2e.site.internet import SECRET_PREFIX
 from tests.e2e.waiting import eventually
 
+EXPORTS = "/tmp/exports"
+
 
 @pytest.mark.docker
 @pytest.mark.alone
@@ -40,11 +42,18 @@ def test_a_django_project_reaches_https_and_a_passed_drill(laptop: Laptop) -> No
         assert steps == ["built", "backed up", "migrate", "serving", "watched"]
         assert project.state() == state | {"release": 2, "migrations": 2}
 
-        project.commit_volume("./exports:/app/exports")
+        in_web = f"skep exec {STACK} web --"
+        assert laptop.call("sh", "-c", f"{in_web} sh -c 'mkdir {EXPORTS} && echo 7 >{EXPORTS}/report'").returncode == 0
+        project.commit_volume(f"./exports:{EXPORTS}")
         assert f"skep add {STACK} --update" in laptop.skep("deploy", STACK, "--yes", exits=1)
         assert "changed web: volumes" in laptop.skep("add", STACK, "--update")
-        laptop.skep("deploy", STACK, "--yes")
-        laptop.skep("exec", STACK, "web", "--", "touch", "/app/exports/report")
+        keeping = (  # "Keep the files of a running container" in docs/deploy.md
+            f"{in_web} tar -cf - -C {EXPORTS} . > ~/exports.tar",
+            f"skep deploy {STACK} --yes",
+            f"{in_web} tar -xf - -C {EXPORTS} < ~/exports.tar",
+        )
+        assert laptop.call("sh", "-ec", "\n".join(keeping), HOME=str(laptop.network.home)).returncode == 0
+        assert laptop.skep("exec", STACK, "web", "--", "cat", f"{EXPORTS}/report") == "7\n"
         assert "album_path.exports" in laptop.skep("volume", "ls")
         assert project.state() == state | {"release": 2, "migrations": 2}
         assert "UnsavedDatabase" not in laptop.skep("status", "-o", "json")

@@ -101,7 +101,7 @@ def volume_warnings(before: Stack, after: Stack) -> Iterator[str]:
     mounted = {(mount.service, mount.name) for mount in _mounts(before)}
     for mount in _mounts(after):
         if (mount.service, mount.name) not in mounted and mount.service in before.project.section("services"):
-            advice = 'To keep them, see "Bring existing data" in docs/deploy.md before you deploy'
+            advice = 'To keep them, see "Keep the files of a running container" in docs/deploy.md before you deploy'
             rescue = "For a database, `skep status` names the way"
             lost = f"the files that {mount.service} has written in {mount.target}"
             yield f"the new volume {mount.name} does not get {lost}. {advice}. {rescue}"
