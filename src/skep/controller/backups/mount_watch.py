@@ -108,7 +108,8 @@ class MountWatch:
             )
         current = [files for files in report.files if is_problem(files)]
         self._confirmed_s |= {files.service: self._clock.monotonic_s() for files in current}
-        earlier = (files for files in self._found[cluster] if files.service in services)
+        unconfirmed = services.difference(files.service for files in current)
+        earlier = (files for files in self._found[cluster] if files.service in unconfirmed)
         return [*(files for files in earlier if self._stays(files, report)), *current]
 
     def _stays(self, files: Endangered, report: MountReport) -> bool:
