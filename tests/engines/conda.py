@@ -25,6 +25,13 @@ VERSIONS = {
 POSTGRES = {17: ("postgresql=17.10", "pgvector=0.8.1", "postgis=3.6.0"), 18: ("postgresql=18.6",)}
 """The packages of each major version."""
 
+MYSQL = {
+    "5.7": ("mysql=5.7.20",),
+    "8.0": ("mysql-server=8.0.33", "mysql-client=8.0.33"),
+    "8.4": ("mysql-server=8.4.2", "mysql-client=8.4.2"),
+    "9.6": ("mysql-server=9.6.0", "mysql-client=9.6.0"),
+}
+
 
 def program(name: str, version: str = "") -> Path:
     """A Go program, which needs nothing else of its package. Fetched at its first use."""
@@ -63,6 +70,11 @@ def postgres(major: int, home: str) -> Path:
         _install(folder / "env", POSTGRES[major], f"--relocate-prefix={home}")
 
     return cached(f"postgres{major}", (POSTGRES[major], home), fetch) / "env"
+
+
+def mysql(version: str) -> Path:
+    """The folder of a MySQL and its libraries, which run from any place. Fetched at its first use."""
+    return cached(f"mysql{version}", MYSQL[version], lambda folder: _install(folder / "env", MYSQL[version])) / "env"
 
 
 def _install(prefix: Path, packages: Sequence[str], *options: str) -> None:

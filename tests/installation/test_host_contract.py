@@ -37,7 +37,8 @@ async def test_a_bare_host_is_locked_gets_keys_and_loses_them(bed: Bed) -> None:
     bare = await host.examine()
     assert (bare.login.user, bare.login.port, bare.python, bare.glibc) == ("admin", 22, (3, 13), (2, 41))
     assert (bare.has_systemd, bare.has_python, bare.has_docker, bare.swarm) == (True, False, False, SwarmState())
-    assert not any((bare.stamp, bare.builds, bare.setup, bare.foreign, bare.key, bare.has_database, bare.is_up))
+    assert not any((bare.stamp, bare.builds, bare.setup, bare.foreign, bare.key, bare.is_up))
+    assert bare.database is Database.ABSENT
     assert host.address in bare.addresses
 
     async with host.lock("ann's $laptop"):
@@ -146,7 +147,8 @@ async def test_a_server_starts_goes_back_upgrades_moves_and_leaves(bed: Bed, tmp
         assert (copy.read_bytes()[:6], copy.stat().st_mode & 0o777) == (b"SQLite", 0o600)
         await bed.host.remove()
     state = await bed.host.examine()
-    assert not any((state.setup, state.builds, state.view, state.foreign, state.has_database))
+    assert not any((state.setup, state.builds, state.view, state.foreign))
+    assert state.database is Database.ABSENT
     assert state.swarm.stores == ("skep",)
 
 

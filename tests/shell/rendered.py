@@ -21,6 +21,7 @@ from skep.docker import node_image
 from skep.installation.hosts import build_watch, engine_socket, link_probe, passphrases, scripts
 from skep.installation.hosts.ssh_host import SshHost
 from skep.model.app_jobs import AppRole
+from skep.model.databases import KNOWN_RECIPES, SERVERS
 from skep.model.downloads import Download
 from skep.model.firewall import FirewallTable
 from skep.model.freezes import FreezeAction, FreezeOrder
@@ -146,13 +147,13 @@ def _inits() -> Iterator[Script]:
 
 
 def _recipes() -> Iterator[Script]:
-    for recipe in recipes._LOADS:
+    for recipe in KNOWN_RECIPES:
         yield Script("recipe", recipes.command_of(AppRole.DUMP, ServiceOptions(), recipe))
         yield Script("recipe", recipes.command_of(AppRole.LOAD, ServiceOptions(), recipe))
         _, load = with_load(Download("dump", "1", 0), recipe, "image", "copy", None).load
         yield Script("download", load)
         yield Script("download", shlex.split(load)[-1].replace(r"\$", "$"))
-    for database in recipes._SERVERS:
+    for database in SERVERS:
         options = ServiceOptions(database=database, verify="true")
         yield Script("recipe", recipes.command_of(AppRole.LOAD, options, ""))
         yield Script("recipe", recipes.command_of(AppRole.VERIFY, options, ""))

@@ -1,7 +1,7 @@
 """The database servers for which skep has its own dumps, and where their official images keep data and passwords.
 
 A service names its server in `x-skep.database`. A *recipe* is one version of skep's commands for that server, such as
-`postgres/1`. A set's seal records it with each dump. `planner/sets/recipes.py` has the commands.
+`postgres/1`. A set's seal records it with each dump. `database_servers/` has the record of each server.
 """
 
 import posixpath
@@ -10,19 +10,19 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from skep.model.database_images import has_official_layout, has_own_layout, major_of, server_in
+from skep.model.database_images import has_official_layout, has_own_layout, server_in
+from skep.model.database_servers import mariadb, postgres
+from skep.model.database_servers.record import DatabaseServer, Recipe
 
 Database = Literal["", "postgres", "mariadb"]
 """The values of `x-skep.database`. Empty for a service without that key."""
 
-RECIPES: Mapping[Database, str] = {"postgres": "postgres/1", "mariadb": "mariadb/1"}
-"""The recipe of new dumps. Give it a new number if the older `load` could not read them."""
+SERVERS: Mapping[Database, DatabaseServer] = {"postgres": postgres.SERVER, "mariadb": mariadb.SERVER}
 
-POSTGRES_HOME = "/var/lib/postgresql"
-_POSTGRES_DATA = f"{POSTGRES_HOME}/data"
-_MARIADB_DATA = "/var/lib/mysql"
-_MOVED_IN = 18
-"""From this version on, the image of PostgreSQL keeps its data in a folder for each major version."""
+KNOWN_RECIPES: Mapping[str, Recipe] = {name: one for server in SERVERS.values() for name, one in server.recipes.items()}
+"""The recipes of all servers, by name. A set of a newer skep may name another."""
+
+RECIPES: Mapping[Database, str] = {database: server.recipe_for({}) for database, server in SERVERS.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,9 +50,14 @@ def _counted(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def server_of(recipe: str) -> str:
-    """The value of `x-skep.database` that a recipe belongs to."""
-    return recipe.partition("/")[0]
+def database_named(name: str) -> Database:
+    """The value of `x-skep.database` with this name, or "" if skep has no dumps for such a server."""
+    return next((database for database in SERVERS if database == name), "")
+
+
+def server_of(recipe: str) -> Database:
+    """The value of `x-skep.database` that a recipe belongs to. Empty for no recipe, and for an unknown server's."""
+    return database_named(recipe.partition("/")[0])
 
 
 # --- The data
@@ -87,23 +92,13 @@ def data_folder(
     database: Database, image: str, variables: Mapping[str, str], words: Sequence[str], targets: Collection[str]
 ) -> DataFolder:
     """Find the folder of a service's data. `words` are its command, and `targets` the paths of its mounts."""
-    default = _official_folder(database, image, targets)
-    named = _option(words, "--datadir") if database == "mariadb" else variables.get("PGDATA")
-    return DataFolder(posixpath.normpath(named), default.volume, is_certain=True) if named else default
-
-
-def _official_folder(database: Database, image: str, targets: Collection[str]) -> DataFolder:
-    """The folder that the official image of the same version uses."""
-    is_certain = has_official_layout(image) and server_in(image) == database
-    if database == "mariadb":
-        return DataFolder(_MARIADB_DATA, _MARIADB_DATA, is_certain)
-    major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
-    if not major:  # the mounts must tell the version, and a drill shows whether they are right
-        versioned = (path for path in sorted(targets) if re.fullmatch(rf"{POSTGRES_HOME}/\d+(/docker)?", path))
-        return DataFolder(next(versioned, _POSTGRES_DATA), "", is_certain=False)
-    if major < _MOVED_IN:
-        return DataFolder(_POSTGRES_DATA, _POSTGRES_DATA, is_certain)
-    return DataFolder(f"{POSTGRES_HOME}/{major}/docker", POSTGRES_HOME, is_certain)
+    server = SERVERS[database]
+    layout = server.layout(image, targets)
+    setting = server.folder_setting
+    if named := _option(words, setting) if setting.startswith("--") else variables.get(setting):
+        return DataFolder(posixpath.normpath(named), layout.volume, is_certain=True)
+    is_official = has_official_layout(image) and server_in(image) == database
+    return DataFolder(layout.path, layout.volume, is_certain=is_official and bool(layout.volume))
 
 
 def suitable_database(
@@ -113,8 +108,8 @@ def suitable_database(
 
     `mounts` has the named volume at the path of each mount, or "" for a mount of another kind.
     """
-    database = next((database for database in RECIPES if database == server_in(image)), None)
-    if database is None or login_fault(database, variables):
+    database = database_named(server_in(image))
+    if not database or SERVERS[database].login_fault(variables):
         return ""
     folder = data_folder(database, image, variables, words, mounts)
     if has_own_layout(image) and not folder.is_certain:
@@ -140,32 +135,3 @@ def _option(words: Sequence[str], *names: str) -> str:
     """The last value of an option, written as `NAME VALUE` or `NAME=VALUE`, also within a shell's command."""
     values = re.findall(rf"(?:^|\s)(?:{'|'.join(names)})[= ](\S+)", " ".join(words))
     return str(values[-1]) if values else ""
-
-
-def login_variables(database: Database) -> tuple[str, ...]:
-    """The variables from which a recipe takes its login. Each may also be given as a file, in `NAME_FILE`."""
-    if database == "postgres":
-        return ("POSTGRES_USER", "POSTGRES_PASSWORD")
-    return ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
-
-
-def login_fault(database: Database, variables: Mapping[str, str]) -> str:
-    """Why a recipe could not log in to a server with these variables as its superuser, or ""."""
-
-    def has(*names: str) -> bool:
-        return any(variables.get(name) or variables.get(f"{name}_FILE") for name in names)
-
-    if database == "postgres":
-        if has("POSTGRES_PASSWORD") or variables.get("POSTGRES_HOST_AUTH_METHOD") == "trust":
-            return ""
-        return "the dump needs the superuser's password. Set POSTGRES_PASSWORD_FILE or POSTGRES_PASSWORD"
-    advice = "Give root a password in the database, and name it in MARIADB_ROOT_PASSWORD_FILE"
-    for name in ("MARIADB_RANDOM_ROOT_PASSWORD", "MYSQL_RANDOM_ROOT_PASSWORD", "MARIADB_ROOT_PASSWORD_HASH"):
-        if has(name):
-            return f"the dump needs root's password, which {name} keeps from skep. {advice} instead"
-    for name in ("MARIADB_ROOT_HOST", "MYSQL_ROOT_HOST"):
-        if variables.get(name) in ("localhost", "127.0.0.1", "::1"):
-            return f"the dump logs in as root from another container, which {name} forbids. Create root@'%' without it"
-    if has(*login_variables(database), "MARIADB_ALLOW_EMPTY_ROOT_PASSWORD", "MYSQL_ALLOW_EMPTY_PASSWORD"):
-        return ""
-    return f"the dump needs root's password, because no other user sees all databases. {advice}"

@@ -208,10 +208,6 @@ class HostState:
         return self.login.address
 
     @property
-    def has_database(self) -> bool:
-        return self.database is not Database.ABSENT
-
-    @property
     def has_engine(self) -> bool:
         """Whether Docker is installed, and has answered."""
         return self.has_docker and self.swarm.membership is not Membership.UNKNOWN

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import RECIPES, Contents, Database
+from skep.model.databases import KNOWN_RECIPES, SERVERS, Contents, Database
 from skep.model.downloads import Download
 from skep.model.logs import LogLine
 from skep.model.restic import Done
@@ -58,6 +58,10 @@ class Server:
     def database(self) -> Database:
         return "mariadb" if self.image == MARIADB else "postgres"
 
+    @property
+    def recipe(self) -> str:
+        return SERVERS[self.database].recipe_for({})
+
     def run(self, role: AppRole, command: str) -> Done:
         """Run a command as a job does."""
         address = self.lab.engine.docker("inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", self.id)
@@ -71,10 +75,10 @@ class Server:
         return recipes.read_report([*log, *(LogLine(0, True, line) for line in done.stderr.splitlines())], str)
 
     def dump(self) -> Done:
-        return self.run(AppRole.DUMP, recipes.command_of(AppRole.DUMP, ServiceOptions(), RECIPES[self.database]))
+        return self.run(AppRole.DUMP, recipes.command_of(AppRole.DUMP, ServiceOptions(), self.recipe))
 
     def load(self, *, is_foreign: bool = False) -> Done:
-        recipe = "" if is_foreign else RECIPES[self.database]
+        recipe = "" if is_foreign else self.recipe
         return self.run(AppRole.LOAD, recipes.command_of(AppRole.LOAD, ServiceOptions(database=self.database), recipe))
 
     def sh(self, script: str) -> str:
@@ -439,7 +443,7 @@ def test_mariadb_says_what_it_cannot_save(lab: Lab) -> None:
     assert [warning.rpartition(": ")[2] for warning in live.dump().warnings] == ["shop.logs", "shop.prices"]
     [warning] = copy.load().warnings
     assert "shop.gone" in warning
-    load = recipes.command_of(AppRole.LOAD, ServiceOptions(), RECIPES["mariadb"])
+    load = recipes.command_of(AppRole.LOAD, ServiceOptions(), "mariadb/1")
     with pytest.raises(FailedError, match="could not be read to its end"):
         copy.run(AppRole.LOAD, f"sed() {{ return 137; }}\n{load}")
     lab.cut_dump()
@@ -466,7 +470,7 @@ def test_the_old_recipes_sql_loads_and_the_schema_mysql_is_refused(lab: Lab) -> 
 
 def load_by_hand(server: Server) -> None:
     """Run the command that a failed load names. The password is given as if at its prompt."""
-    command = recipes.BY_HAND[RECIPES[server.database]].replace(" -p", " -psecret")
+    command = KNOWN_RECIPES[server.recipe].by_hand.replace(" -p", " -psecret")
     server.lab.engine.docker("cp", str(server.lab.folder / "dump"), f"{server.id}:/DUMP")
     server.lab.engine.docker("exec", server.id, "sh", "-c", command)
 
@@ -508,7 +512,7 @@ def test_the_commands_of_a_download_load_a_dump_of_mariadb(lab: Lab) -> None:
     live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="first", **MARIA_APP)
     live.sql("create table shop.orders as select 7 as id; create user reports; grant select on shop.orders to reports")
     live.dump()
-    download = with_load(Download("", "", 0), RECIPES["mariadb"], MARIADB, "downloaded", None)
+    download = with_load(Download("", "", 0), "mariadb/1", MARIADB, "downloaded", None)
     lab.started.append("downloaded")
     query = f"{download.shell.replace('-it', '')}first -Ne 'select id from shop.orders'"
     command = ["sh", "-c", f"{' && '.join(download.load)} <dump && {query}"]

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.app_jobs import AppOrder, AppRole
-from skep.model.databases import RECIPES, Contents, Database, contents_text, port_of
+from skep.model.databases import KNOWN_RECIPES, Contents, contents_text, port_of, server_of
 from skep.model.downloads import Download
 from skep.model.logs import LogLine
 from skep.model.restic import Done
@@ -17,16 +17,16 @@ from skep.model.stack import ServiceOptions
 from skep.planner.sets.app_outcomes import failure
 from skep.planner.sets.downloads import with_load
 from skep.planner.sets.plans import dump_bytes
-from skep.planner.sets.recipes import BY_HAND, command_of, read_report
+from skep.planner.sets.recipes import command_of, read_report
 
 SHELLS = ["dash", "busybox sh", "bash --posix"]
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-@pytest.mark.parametrize("database", RECIPES)
-def test_each_script_is_valid_in_the_shells_of_the_images(shell: str, database: Database) -> None:
-    for role, recipe in ((AppRole.DUMP, RECIPES[database]), (AppRole.LOAD, RECIPES[database]), (AppRole.LOAD, "")):
-        script = command_of(role, ServiceOptions(database=database), recipe)
+@pytest.mark.parametrize("recipe", KNOWN_RECIPES)
+def test_each_script_is_valid_in_the_shells_of_the_images(shell: str, recipe: str) -> None:
+    for role, name in ((AppRole.DUMP, recipe), (AppRole.LOAD, recipe), (AppRole.LOAD, "")):
+        script = command_of(role, ServiceOptions(database=server_of(recipe)), name)
         subprocess.run([*shell.split(), "-n", "-c", script], check=True)
 
 
@@ -79,14 +79,14 @@ def test_only_a_dump_of_the_same_recipe_tells_the_size(last_recipe: str, expecte
     assert dump_bytes(stored, backup(last_recipe)) == {"data": expected}
 
 
-@pytest.mark.parametrize("recipe", RECIPES.values())
+@pytest.mark.parametrize("recipe", KNOWN_RECIPES)
 def test_only_a_failed_load_names_the_way_by_hand(recipe: str) -> None:
     def message(role: AppRole) -> str:
         order = AppOrder("job", "swarm", "node", role, "owner", "shop", "db", recipe=recipe)
         end = Verdict(RunState.FAILED, message="exited with code 1", exit_code=1)
         return failure(order, "node", end, ["ERROR"]).message
 
-    assert f"`{BY_HAND[recipe]}`" in message(AppRole.LOAD)
+    assert f"`{KNOWN_RECIPES[recipe].by_hand}`" in message(AppRole.LOAD)
     assert "by hand" not in message(AppRole.DUMP)
 
 
@@ -99,7 +99,7 @@ def test_a_download_loads_as_a_superuser_with_a_space(tmp_path: Path) -> None:
     for name, text in programs.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
-    _, load = with_load(Download("", "", 0), RECIPES["postgres"], "postgres:17", "copy", None).load
+    _, load = with_load(Download("", "", 0), "postgres/1", "postgres:17", "copy", None).load
     command = ["sh", "-c", load.replace("cd /tmp", f"cd {tmp_path}")]
     printed = subprocess.check_output(command, input="", env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
     assert printed.splitlines()[:3] == ["-U", "shop owner", "-d"]

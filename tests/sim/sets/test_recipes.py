@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.database_servers import postgres
 from skep.model.databases import Contents
 from skep.model.errors import RefusedError
 from skep.model.sets import Proof
 from skep.model.spec import Key, Kind
 from skep.model.views import Caller
-from skep.planner.sets import recipe_postgres
 from tests.sim.sets.application import (
     BACKUP,
     COMMANDS,
@@ -37,7 +37,7 @@ async def test_a_drill_counts_the_rows_and_only_verify_verifies(app: Application
     app.use_recipe(verify="check-it")
     await app.open()
     assert (await app.do(DRILL)).proof is Proof.VERIFIED
-    assert app.databases.commands["verify"].endswith(f"{recipe_postgres.CONNECT}check-it")
+    assert app.databases.commands["verify"].endswith(f"{postgres.CONNECT}check-it")
 
 
 @with_application
@@ -64,11 +64,11 @@ async def test_a_switch_restarts_nothing_and_each_set_keeps_its_load(app: Applic
     assert [service.version for service in app.swarm.services.listed() if service.name.startswith("shop_")] == versions
     new = await app.do(BACKUP)
     await app.do(RESTORE, set_id=old.set_id, force=True)
-    assert app.databases.commands["load"].endswith(recipe_postgres.LOAD_FOREIGN)
+    assert app.databases.commands["load"].endswith(postgres.LOAD_FOREIGN)
     app.db["x-skep"] = COMMANDS
     await app.open()
     await app.do(DRILL, set_id=new.set_id)
-    assert app.databases.commands["load"].endswith(recipe_postgres.LOAD)
+    assert app.databases.commands["load"].endswith(postgres.LOAD)
 
 
 @pytest.mark.guard

@@ -9,7 +9,8 @@ from skep.installation.projects.containers import Container, target_of
 from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
 from skep.model.database_images import has_official_layout, is_database_server, server_in
-from skep.model.databases import POSTGRES_HOME, DataFolder, data_folder, is_within
+from skep.model.database_servers.postgres import POSTGRES_HOME
+from skep.model.databases import DataFolder, data_folder, is_within
 from skep.model.images import repository
 
 SQLITE_ENDINGS = (".db", ".sqlite", ".sqlite3")

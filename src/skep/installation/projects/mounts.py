@@ -14,7 +14,8 @@ from skep.installation.projects.images import CODE_FILE, context_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers, Flag, MountKind, Question
 from skep.installation.projects.settings_secrets import needs_secret, secret_mounts
-from skep.model.databases import POSTGRES_HOME, is_within
+from skep.model.database_servers.postgres import POSTGRES_HOME
+from skep.model.databases import is_within
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.folder import ENV_FILE
 from skep.model.paths import path_key

@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 
 from skep.model.app_jobs import AppOrder, AppRole
+from skep.model.databases import KNOWN_RECIPES
 from skep.model.durations import duration_text
 from skep.model.engine import KILLED_CODE
 from skep.model.logs import LogLine
@@ -11,7 +12,6 @@ from skep.model.restic import Cause, JobFailure, JobState, Space
 from skep.model.runs import JobPart, RunFailure, Verdict
 from skep.model.swarm_errors import is_missing_volume, is_out_of_space
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
-from skep.planner.sets.recipes import BY_HAND
 from skep.planner.sets.reports import MAY_FILL_DISK, space_text
 
 START_S = 900.0
@@ -88,8 +88,8 @@ def _way_by_hand(order: AppOrder) -> str:
     if order.role is not AppRole.LOAD:
         return ""
     way = ". To load the dump by hand, get its file with `skep stack download`"
-    if command := BY_HAND.get(order.recipe):
-        return f"{way}. In the container of a new server, `{command}` then shows each error, and loads the rest"
+    if recipe := KNOWN_RECIPES.get(order.recipe):
+        return f"{way}. In the container of a new server, `{recipe.by_hand}` then shows each error, and loads the rest"
     return way
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.builds import is_build
-from skep.model.databases import is_within, login_fault, login_variables
+from skep.model.databases import SERVERS, is_within
 from skep.model.durations import duration_text
 from skep.model.errors import Fault
 from skep.model.remarks import Remark, as_notes
@@ -79,12 +79,13 @@ def _database_faults(spec: WorkloadSpec) -> Iterator[str]:
     if options.dump or options.load:
         yield "replaces `dump` and `load`; remove them"
     variables = dict(spec.env)
-    if fault := login_fault(options.database, variables):
+    server = SERVERS[options.database]
+    if fault := server.login_fault(variables):
         yield fault
     files = [posixpath.join("/run/secrets", secret.target or secret.source) for secret in spec.secrets]
     files += (posixpath.join("/", config.target or config.source) for config in spec.configs)
     unshared = ["/run/secrets", *(mount.target for mount in spec.mounts)]  # any other file may be in the image
-    for name in login_variables(options.database):
+    for name in server.login_variables:
         path = posixpath.normpath(variables.get(f"{name}_FILE", ""))
         if path not in files and any(is_within(path, folder) for folder in unshared):
             yield f"{name}_FILE must name a secret or config of the service, because the dump gets none of its mounts"

@@ -1,8 +1,8 @@
 """skep's own commands that dump and load a whole database server, for `x-skep.database`.
 
 They run like a user's commands, in the service's image under `COMMAND_SCRIPT`, and need only a POSIX shell and the
-server's clients. A stack stores none of them, so an upgrade of skep can fix them. `recipe_postgres.py` and
-`recipe_mariadb.py` have the scripts, and this module puts them together.
+server's clients. A stack stores none of them, so an upgrade of skep can fix them. The records in
+`model/database_servers/` have the scripts, and this module puts them together.
 
 A recipe that succeeds has two more results. Each line on its standard error is a warning; only the last ERROR_LINES are
 kept, so it writes one line for each kind. Its last act is a *report* on descriptor 6, which `read_report` understands.
@@ -13,42 +13,14 @@ since changed to `database`, it is loaded only if it has the form that skep 0.4.
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import Contents, Database, server_of
+from skep.model.databases import KNOWN_RECIPES, SERVERS, Contents, Database, server_of
 from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
-from skep.planner.sets import recipe_mariadb, recipe_postgres
 
-
-@dataclass(frozen=True, slots=True)
-class _Server:
-    """The scripts for one kind of server.
-
-    connect: sets the variables with which the clients reach `SKEP_HOST` as the superuser.
-    is_ready: succeeds if the server takes connections.
-    functions: those that the dumps and loads share.
-    load_foreign: loads the dump of a user's command, or refuses it.
-    """
-
-    connect: str
-    is_ready: str
-    functions: str
-    load_foreign: str
-
-
-_SERVERS = {
-    name: _Server(scripts.CONNECT, scripts.IS_READY, scripts.FUNCTIONS, scripts.LOAD_FOREIGN)
-    for name, scripts in (("postgres", recipe_postgres), ("mariadb", recipe_mariadb))
-}
-
-_DUMPS = {"postgres/1": recipe_postgres.DUMP, "mariadb/1": recipe_mariadb.DUMP}
-_LOADS = {"postgres/1": recipe_postgres.LOAD, "mariadb/1": recipe_mariadb.LOAD}
-"""By recipe. Never remove one: its sets may be kept for years."""
-
-BY_HAND = {"postgres/1": recipe_postgres.BY_HAND, "mariadb/1": recipe_mariadb.BY_HAND}
+BY_HAND = {name: recipe.by_hand for name, recipe in KNOWN_RECIPES.items()}
 """By recipe, the command that loads the file DUMP in the container of a new server. It continues after errors."""
 
 READY_S = 300
@@ -123,11 +95,13 @@ _REPORT = re.compile(r"report(?: (\d+) (\d+) (\d+)((?: (?:[0-9a-fA-F]{2})+)*))?"
 def command_of(role: AppRole, options: ServiceOptions, recipe: str) -> str:
     """The shell command of a job, or "" if it has none. `recipe` is that of the dump which it writes or reads."""
     if role is AppRole.VERIFY and options.database and options.verify:
-        return f"{_SETTING}{_SERVERS[options.database].connect}{options.verify}"
+        return f"{_SETTING}{SERVERS[options.database].connect}{options.verify}"
     if not is_own(role, options, recipe):
         return options.commands.get(role.title(), "")
-    server = _SERVERS[server_of(recipe) or options.database]
-    script = (_DUMPS if role is AppRole.DUMP else _LOADS)[recipe] if recipe else server.load_foreign
+    server = SERVERS[server_of(recipe) or options.database]
+    script = server.load_foreign
+    if recipe:
+        script = KNOWN_RECIPES[recipe].dump if role is AppRole.DUMP else KNOWN_RECIPES[recipe].load
     is_ready = f"is_ready() {{ {server.is_ready}; }}\n"
     return "".join((_SETTING, server.connect, is_ready, _FUNCTIONS, server.functions, "await_server\n", script))
 
@@ -141,13 +115,13 @@ def is_own(role: AppRole, options: ServiceOptions, recipe: str) -> bool:
 
 def health_test(database: Database) -> list[str]:
     """The words of a health check for a copy of this server."""
-    server = _SERVERS[database]
+    server = SERVERS[database]
     return ["sh", "-c", f"SKEP_HOST=127.0.0.1\n{_SETTING}{server.connect}{server.is_ready}"]
 
 
 def load_refusal(recipe: str, database: Database) -> str:
     """Why a service with this `x-skep.database` cannot load a dump of this recipe, or ""."""
-    if recipe and recipe not in _LOADS:
+    if recipe and recipe not in KNOWN_RECIPES:
         return f"was made by recipe {recipe} of a newer skep. Upgrade skep to load it"
     if recipe and database not in ("", server_of(recipe)):
         return f"is of {server_of(recipe)}, and cannot be loaded into {database}"

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from skep.model.database_images import has_own_layout
-from skep.model.databases import RECIPES, Database, DataFolder, data_folder, suitable_database
+from skep.model.databases import SERVERS, Database, DataFolder, data_folder, suitable_database
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
 from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
@@ -38,7 +38,7 @@ def _nonblank(node: Node, place: Place, context: Context) -> str:
 
 
 _COMMAND_KEYS = dict.fromkeys((*_TOGETHER, "verify"), _nonblank)
-KEYS = {"database": choice(*RECIPES), **_COMMAND_KEYS}
+KEYS = {"database": choice(*SERVERS), **_COMMAND_KEYS}
 
 
 def with_commands(options: ServiceOptions, service: Section, mounted: set[str], namespace: Namespace) -> ServiceOptions:
@@ -107,7 +107,7 @@ def _no_volume(database: Database, folder: DataFolder) -> str:
     if folder.is_certain:
         advice = f"Mount one at {folder.mount_point}. If the server already has data, that would hide it: dump it first"
         return f"the data in {folder.path} is in no named volume. {advice}"
-    setting = "PGDATA" if database == "postgres" else "--datadir"
+    setting = SERVERS[database].folder_setting
     return (
         "skep does not know where this image keeps its data. Remove `database`, and a backup copies the files of its "
         f"volumes. If the image starts like the official one, you can instead set {setting} to its current data folder"

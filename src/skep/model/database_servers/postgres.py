@@ -1,8 +1,50 @@
-"""The scripts of `database: postgres`. `recipes.py` runs them, and has the functions that they share with others.
+"""The record of `database: postgres`. `planner/sets/recipes.py` has the functions that its scripts share with others.
 
 The dump is the SQL of `pg_dumpall`, without `--clean`: that fails after a change of password, and with the template
 database of PostGIS. The load empties the copy itself. The superuser keeps the password that the service has now.
 """
+
+import re
+from collections.abc import Collection
+
+from skep.model.database_images import major_of, server_in
+from skep.model.database_servers.record import DatabaseServer, Layout, LocalCopy, Recipe, Variables, has_setting
+
+POSTGRES_HOME = "/var/lib/postgresql"
+_DATA = f"{POSTGRES_HOME}/data"
+_MOVED_IN = 18
+"""From this version on, the image keeps its data in a folder for each major version."""
+
+
+def _layout(image: str, targets: Collection[str]) -> Layout:
+    major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
+    if not major:  # the mounts must tell the version, and a drill shows whether they are right
+        versioned = (path for path in sorted(targets) if re.fullmatch(rf"{POSTGRES_HOME}/\d+(/docker)?", path))
+        return Layout(path=next(versioned, _DATA), volume="")
+    if major < _MOVED_IN:
+        return Layout(path=_DATA, volume=_DATA)
+    return Layout(path=f"{POSTGRES_HOME}/{major}/docker", volume=POSTGRES_HOME)
+
+
+def _login_fault(variables: Variables) -> str:
+    if has_setting(variables, "POSTGRES_PASSWORD") or variables.get("POSTGRES_HOST_AUTH_METHOD") == "trust":
+        return ""
+    return "the dump needs the superuser's password. Set POSTGRES_PASSWORD_FILE or POSTGRES_PASSWORD"
+
+
+def _local_copy(variables: Variables) -> LocalCopy:
+    # Grants of roles name the first superuser, so the copy must have the same one.
+    user = variables.get("POSTGRES_USER") or "postgres"
+    return LocalCopy(
+        variables=(f"POSTGRES_USER={user}", "POSTGRES_DB=postgres", "POSTGRES_PASSWORD=copy"),
+        is_ready="pg_isready -h 127.0.0.1",
+        load_suffix=" -q -o /dev/null",
+        client=("psql", "-U", user, "postgres"),
+        notes=(f"the load reports that role {user} exists already, which does no harm",),
+    )
+
+
+# --- The scripts
 
 CONNECT = r"""
 PGUSER=$(skep_setting POSTGRES_USER) && PGPASSWORD=$(skep_setting POSTGRES_PASSWORD) || exit
@@ -161,3 +203,17 @@ finish_load
 """An archive has one database and no roles, so the copy keeps what its init scripts have made."""
 
 BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U \"${POSTGRES_USER:-postgres}\" -d postgres -f DUMP"
+
+SERVER = DatabaseServer(
+    layout=_layout,
+    folder_setting="PGDATA",
+    login_variables=("POSTGRES_USER", "POSTGRES_PASSWORD"),
+    login_fault=_login_fault,
+    local_copy=_local_copy,
+    recipes={"postgres/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, lack="")},
+    recipe_for=lambda _variables: "postgres/1",
+    connect=CONNECT,
+    is_ready=IS_READY,
+    functions=FUNCTIONS,
+    load_foreign=LOAD_FOREIGN,
+)

@@ -1,8 +1,37 @@
-"""The scripts of `database: mariadb`. `recipes.py` runs them, and has the functions that they share with others.
+"""The record of `database: mariadb`. `planner/sets/recipes.py` has the functions that its scripts share with others.
 
 The dump has the accounts as statements, and then all databases but those of the system. It never has the schema
 `mysql`: after the next restart, that would give root its old password, and lock out the image's health check.
 """
+
+from skep.model.database_servers.record import DatabaseServer, Layout, LocalCopy, Recipe, Variables, has_setting
+
+_DATA = "/var/lib/mysql"
+_PASSWORDS = ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
+
+_LOCAL_COPY = LocalCopy(
+    variables=("MARIADB_ROOT_PASSWORD=copy",),
+    is_ready="mariadb-admin -h 127.0.0.1 -pcopy ping",
+    load_suffix="copy",
+    client=("mariadb", "-p"),
+    notes=("grants on tables fail at first, and succeed at the end. root gets its password of the backup's time",),
+)
+
+
+def _login_fault(variables: Variables) -> str:
+    advice = "Give root a password in the database, and name it in MARIADB_ROOT_PASSWORD_FILE"
+    for name in ("MARIADB_RANDOM_ROOT_PASSWORD", "MYSQL_RANDOM_ROOT_PASSWORD", "MARIADB_ROOT_PASSWORD_HASH"):
+        if has_setting(variables, name):
+            return f"the dump needs root's password, which {name} keeps from skep. {advice} instead"
+    for name in ("MARIADB_ROOT_HOST", "MYSQL_ROOT_HOST"):
+        if variables.get(name) in ("localhost", "127.0.0.1", "::1"):
+            return f"the dump logs in as root from another container, which {name} forbids. Create root@'%' without it"
+    if has_setting(variables, *_PASSWORDS, "MARIADB_ALLOW_EMPTY_ROOT_PASSWORD", "MYSQL_ALLOW_EMPTY_PASSWORD"):
+        return ""
+    return f"the dump needs root's password, because no other user sees all databases. {advice}"
+
+
+# --- The scripts
 
 CONNECT = r"""
 MYSQL_PWD=$(skep_setting MARIADB_ROOT_PASSWORD MYSQL_ROOT_PASSWORD) || exit
@@ -161,3 +190,17 @@ finish_load
 
 BY_HAND = f"{{ {_WITHOUT_LOCKS} DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | mariadb --force -p"
 """It needs a single session, because the dump changes root's password."""
+
+SERVER = DatabaseServer(
+    layout=lambda _image, _targets: Layout(path=_DATA, volume=_DATA),
+    folder_setting="--datadir",
+    login_variables=_PASSWORDS,
+    login_fault=_login_fault,
+    local_copy=lambda _variables: _LOCAL_COPY,
+    recipes={"mariadb/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, lack="")},
+    recipe_for=lambda _variables: "mariadb/1",
+    connect=CONNECT,
+    is_ready=IS_READY,
+    functions=FUNCTIONS,
+    load_foreign=LOAD_FOREIGN,
+)

@@ -1,0 +1,88 @@
+"""The record that describes one database server."""
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+
+Variables = Mapping[str, str]
+"""The environment of a service."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recipe:
+    """One version of the scripts that dump and load a server.
+
+    by_hand: the command that loads the file DUMP in the container of a new server. It continues after errors.
+    lack: what a restore of its dumps does not bring back, or "". The restore's plan warns of it.
+    """
+
+    dump: str
+    load: str
+    by_hand: str
+    lack: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Layout:
+    """Where an official image keeps its data.
+
+    volume: the `VOLUME` of the image. Empty if that depends on a version which is unknown; `path` is then a guess.
+    """
+
+    path: str
+    volume: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LocalCopy:
+    """A new container without a network, into which a user loads a downloaded dump.
+
+    variables: its environment, as `NAME=VALUE`.
+    is_ready: a command that succeeds once the server listens on TCP, which the image's temporary first one does not.
+    load_suffix: completes a recipe's `by_hand`, so that it asks nothing and prints only errors.
+    client: the words of an interactive client.
+    notes: what the user should know about the load.
+    """
+
+    variables: tuple[str, ...]
+    is_ready: str
+    load_suffix: str
+    client: tuple[str, ...]
+    notes: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DatabaseServer:
+    """All that skep knows about one value of `x-skep.database`.
+
+    layout: takes the name of an image, and the paths of the service's mounts.
+    folder_setting: the variable, or with a leading `--` the option, that moves the data elsewhere.
+    login_variables: those from which a recipe takes its login. Each may also be given as a file, in `NAME_FILE`.
+    login_fault: why a recipe could not log in to a server with these variables, or "".
+    recipes: by name, such as `postgres/1`. Never remove one: its sets may be kept for years.
+    recipe_for: the name of the recipe for new dumps. Give it a new number if the older `load` could not read them.
+
+    The rest are scripts for a POSIX shell:
+
+    connect: sets the variables with which the clients reach `SKEP_HOST`.
+    is_ready: succeeds if the server takes connections.
+    functions: those that the dumps and loads share.
+    load_foreign: loads the dump of a user's command, or refuses it.
+    """
+
+    layout: Callable[[str, Collection[str]], Layout]
+    folder_setting: str
+    login_variables: tuple[str, ...]
+    login_fault: Callable[[Variables], str]
+    local_copy: Callable[[Variables], LocalCopy]
+    recipes: Mapping[str, Recipe]
+    recipe_for: Callable[[Variables], str]
+
+    connect: str
+    is_ready: str
+    functions: str
+    load_foreign: str
+
+
+def has_setting(variables: Variables, *names: str) -> bool:
+    """Whether any of these variables is set, by itself or by its `_FILE`."""
+    return any(variables.get(name) or variables.get(f"{name}_FILE") for name in names)
