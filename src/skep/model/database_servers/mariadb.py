@@ -4,7 +4,15 @@ The dump has the accounts as statements, and then all databases but those of the
 `mysql`: after the next restart, that would give root its old password, and lock out the image's health check.
 """
 
-from skep.model.database_servers.record import DatabaseServer, Layout, LocalCopy, Recipe, Variables, has_setting
+from skep.model.database_servers.record import (
+    ALL_ACCOUNTS,
+    DatabaseServer,
+    Layout,
+    LocalCopy,
+    Recipe,
+    Variables,
+    has_setting,
+)
 
 _DATA = "/var/lib/mysql"
 _PASSWORDS = ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
@@ -197,7 +205,7 @@ SERVER = DatabaseServer(
     login_variables=_PASSWORDS,
     login_fault=_login_fault,
     local_copy=lambda _variables: _LOCAL_COPY,
-    recipes={"mariadb/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, lack="")},
+    recipes={"mariadb/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS)},
     recipe_for=lambda _variables: "mariadb/1",
     connect=CONNECT,
     is_ready=IS_READY,

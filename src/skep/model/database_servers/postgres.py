@@ -8,7 +8,15 @@ import re
 from collections.abc import Collection
 
 from skep.model.database_images import major_of, server_in
-from skep.model.database_servers.record import DatabaseServer, Layout, LocalCopy, Recipe, Variables, has_setting
+from skep.model.database_servers.record import (
+    ALL_ACCOUNTS,
+    DatabaseServer,
+    Layout,
+    LocalCopy,
+    Recipe,
+    Variables,
+    has_setting,
+)
 
 POSTGRES_HOME = "/var/lib/postgresql"
 _DATA = f"{POSTGRES_HOME}/data"
@@ -210,7 +218,7 @@ SERVER = DatabaseServer(
     login_variables=("POSTGRES_USER", "POSTGRES_PASSWORD"),
     login_fault=_login_fault,
     local_copy=_local_copy,
-    recipes={"postgres/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, lack="")},
+    recipes={"postgres/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS)},
     recipe_for=lambda _variables: "postgres/1",
     connect=CONNECT,
     is_ready=IS_READY,

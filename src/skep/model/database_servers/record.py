@@ -6,19 +6,22 @@ from dataclasses import dataclass
 Variables = Mapping[str, str]
 """The environment of a service."""
 
+ALL_ACCOUNTS = "the superuser of {service} keeps its current password, and all other users get theirs from the dump"
+"""The `accounts_note` of a recipe that saves all accounts."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recipe:
     """One version of the scripts that dump and load a server.
 
     by_hand: the command that loads the file DUMP in the container of a new server. It continues after errors.
-    lack: what a restore of its dumps does not bring back, or "". The restore's plan warns of it.
+    accounts_note: tells in a restore's plan what becomes of the accounts of `{service}`.
     """
 
     dump: str
     load: str
     by_hand: str
-    lack: str
+    accounts_note: str
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
