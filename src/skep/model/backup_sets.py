@@ -32,6 +32,14 @@ class SetName:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupRef:
+    """One backup of a stack, with or without a seal. `time_s` is the wall time at which it began."""
+
+    id: str
+    time_s: float
+
+
+@dataclass(frozen=True, slots=True)
 class Part:
     """The snapshot of a volume on the node with the name `node`.
 
@@ -43,6 +51,7 @@ class Part:
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
     uploaded_bytes: what all its passes have added to the repository, after compression. None in older sets.
+    taken: the backup that has saved it, if it is in a combined one: see `planner/sets/newest.py`.
     """
 
     volume: str
@@ -57,6 +66,7 @@ class Part:
     image: str = ""
     twin: str = ""
     uploaded_bytes: int | None = None
+    taken: BackupRef | None = None
 
     @property
     def is_dump(self) -> bool:
@@ -77,6 +87,7 @@ class BackupSet:
     into: the stack that a restore is to fill from it, if that is another than its own.
     dumps_only: it has no seal, and its parts are the dumps that describe themselves. It is no backup of the stack.
     selected: the short names of the services to which a restore from it is limited, if any.
+    older: the choices to offer if its data cannot be used, newest first. Only a rebuild and a lost host have them.
     """
 
     id: str
@@ -94,10 +105,29 @@ class BackupSet:
     into: str = ""
     dumps_only: bool = False
     selected: tuple[str, ...] = ()
+    older: tuple[BackupRef, ...] = ()
 
     @property
     def name(self) -> SetName:
         return SetName(self.stack, self.id)
+
+    @property
+    def ref(self) -> BackupRef:
+        return BackupRef(self.id, self.time_s)
+
+    def source_of(self, part: Part) -> BackupRef:
+        """The backup that has saved one of its parts."""
+        return part.taken or self.ref
+
+    @property
+    def oldest_s(self) -> float:
+        """The time of its oldest part."""
+        return min((self.source_of(part).time_s for part in self.parts), default=self.time_s)
+
+    @property
+    def rows_s(self) -> float:
+        """The time of its oldest dump, or its own time if it has none."""
+        return min((self.source_of(part).time_s for part in self.parts if part.is_dump), default=self.time_s)
 
     def restore_command(self, at: str) -> str:
         """The command that restores the set of this stack that `at` names."""

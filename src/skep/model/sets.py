@@ -13,6 +13,7 @@ from typing import Literal
 from skep.model.databases import Contents
 from skep.model.remarks import Remarked
 from skep.model.restic import Cause
+from skep.model.shrunk_dumps import DumpSizes
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferState
 from skep.model.undone_jobs import JobMark, RestoredBackup
 
@@ -127,6 +128,7 @@ class StackPartView:
     `recipe`, such as `postgres/1`, is set if the dump is made by `x-skep.database` and not by a user's command.
     `contents` is what a restore or drill has found in a dump that skep's own commands have loaded.
     `image` is that of the service when it was dumped.
+    `setId` and `setSeconds` name the backup that the part comes from, if a restore combines several.
     """
 
     volume: str
@@ -138,6 +140,8 @@ class StackPartView:
     recipe: str = ""
     contents: Contents | None = None
     image: str = ""
+    set_id: str = ""
+    set_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +149,7 @@ class StackTransfer:
     """One backup, restore or drill of a stack. Times are wall times, or 0 if they do not apply.
 
     `setId` names the set that it takes or reads, whose data is of `setSeconds`. A backup's counts only if it succeeds.
+    If a restore combines a set with newer dumps, these two fields are of the newest dump, and each part has its own.
     `services` were stopped for `outageSeconds`. `restoreSeconds` is how long a restore or drill took to have the data
     back, and `proof` says what it has shown. `release` is the generation whose deploy a backup precedes.
     `undo` has the commands that take a restore back. `sourceStack` is set if a restore reads another stack's set.
@@ -196,6 +201,11 @@ class StackTransfer:
     @property
     def is_active(self) -> bool:
         return self.state is TransferState.RUNNING
+
+    @property
+    def set_ids(self) -> set[str]:
+        """The IDs of all backups that it takes or reads."""
+        return {self.set_id, *(part.set_id for part in self.parts if part.set_id)}
 
     @property
     def is_by_hand(self) -> bool:
@@ -373,6 +383,7 @@ class StoredStackTransfer:
     outcome: its state after the clean-up, if it has failed or was cancelled.
     why_dumps_only: why a backup does without its files.
     restored: the backup that a restore reads, as far as it concerns the stack's jobs.
+    older_advice: how to choose older data, for the error of a restore that cannot use its dump.
     """
 
     transfer: StackTransfer
@@ -390,6 +401,7 @@ class StoredStackTransfer:
     why_dumps_only: str = ""
     restored: RestoredBackup | None = None
     room_bytes: tuple[tuple[str, int], ...] = ()
+    older_advice: str = ""
 
     @property
     def is_unfinished(self) -> bool:
@@ -445,6 +457,7 @@ class StoredStackTransfers:
     lost_with: the ID of the repository of `last_good`, if that is gone.
     unfrozen_due_s: the due time of the last scheduled backup that has stopped the writers that it could not freeze.
     job_marks: the effects of restores on the stack's jobs. `unmarked` are the backups of those that are yet to count.
+    dump_sizes: the recent sizes of each database's dumps, and their sharp falls.
     """
 
     stack: str
@@ -459,6 +472,7 @@ class StoredStackTransfers:
     unmarked: tuple[RestoredBackup, ...] = ()
     frequent_since_s: float = 0.0
     newer_dumps: tuple[SavedDump, ...] = ()
+    dump_sizes: tuple[DumpSizes, ...] = ()
 
     def named(self, id: str) -> StoredStackTransfer | None:
         return next((stored for stored in self.transfers if stored.transfer.id == id), None)
