@@ -34,7 +34,7 @@ EXPECTED = {
     "bucket in the host": ("restic failed on a: List(key) failed: The specified key does not exist. restic also", FORM),
     "skewed": (NOT_OPENED, "The difference between the request time and the current time is too large."),
     "elsewhere": (NOT_OPENED, "400 Bad Request"),
-    "forbidden": (NOT_OPENED, "Access Denied."),
+    "forbidden": (NOT_OPENED, "2,500 listings a day, and then refuses restores too"),
     "backblaze": (NOT_OPENED, "The key '…' is not valid"),
 }
 """The start and the end of each case's message."""

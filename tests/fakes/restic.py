@@ -79,6 +79,7 @@ class SimRepository:
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
     lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
     unread: the IDs of snapshots whose own files a listing cannot load.
+    download_refusal: the storage's reason for refusing a check its packs, as at a cap.
     """
 
     password: str | None = None
@@ -95,6 +96,7 @@ class SimRepository:
     id: str = "0"
     lost_trees: set[str] = field(default_factory=set)
     unread: set[str] = field(default_factory=set)
+    download_refusal: str = ""
 
     def empty(self) -> None:
         """Delete all its files."""
@@ -475,7 +477,9 @@ class _Job:
     def _check(self) -> Steps:
         yield from self._open_locked(exclusive=True)
         yield from self._wait(self.restic.pass_s)
-        if self.repository.damaged or self.repository.lost_rows or self.repository.lost_trees:
+        if refusal := self.repository.download_refusal:
+            self._print(f"Load(<data/8f9b914546>, 150285, 0) failed: {refusal}", stderr=True)
+        if refusal or self.repository.damaged or self.repository.lost_rows or self.repository.lost_trees:
             raise _ExitError(1, "Fatal: repository contains errors")
 
 

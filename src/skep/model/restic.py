@@ -372,6 +372,7 @@ class Listing:
 
     sets: oldest first. The listing of one volume has only the unreadable ones, since it lacks the others' parts.
     unread: the number of snapshots that restic has left out, because it could not read them.
+    refusal: the storage's reason for that, if it has refused or broken off a download.
     dumps: for each backup without a seal, the dumps that it has saved, oldest first. Their snapshots count as drafts.
     builds: oldest first.
     releases: in the order of their numbers.
@@ -384,6 +385,13 @@ class Listing:
     dumps: tuple[BackupSet, ...] = ()
     builds: tuple[SavedBuild, ...] = ()
     releases: tuple[SavedRelease, ...] = ()
+    refusal: str = ""
+
+    @property
+    def unread_text(self) -> str:
+        """Say how many snapshots are left out, and why."""
+        reason = f" ({self.refusal})" if self.refusal else ""
+        return f"restic cannot read {self.unread} of the repository's snapshots{reason}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -404,6 +412,8 @@ class Cause(StrEnum):
     """Its server responds, and has no repository there. `Init` creates it."""
     UNREACHABLE = "unreachable"
     """Its server does not respond, or refuses to show it, as for a wrong key or a missing bucket."""
+    READ_FAILED = "read-failed"
+    """Its storage has refused or broken off a download or a listing, as at a provider's cap. That is no damage."""
     LOCKED = "locked"
     READ_ONLY = "read-only"
     """The repository opens, and does not store a lock."""

@@ -184,7 +184,8 @@ class FrozenVolume:
             end = Verdict(RunState.FAILED, exit_code=done.returncode)
             outcome = restic_output.failure(order, repository, NODE, end, log)
         else:
-            outcome = restic_output.result(order, "origin", NODE, [LogLine(0, False, text) for text in output])
+            log = [LogLine(0, False, text) for text in output]
+            outcome = restic_output.result(order, repository, "origin", NODE, log)
         return JobState(outcome, may_run=False), int(count.split()[1])
 
     def _restored(self, stored: StoredTransfer) -> dict[str, int]:

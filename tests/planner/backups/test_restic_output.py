@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.logs import LogLine
-from skep.model.restic import Backup, Cause, JobFailure, Order, Prune, Pruned, Repository, Restore
+from skep.model.restic import Backup, Cause, Check, JobFailure, ListSnapshots, Order, Prune, Pruned, Repository, Restore
 from skep.model.runs import RunState, Verdict
 from skep.planner.backups.restic_output import (
     failure,
@@ -35,7 +35,12 @@ def cause_of(*errors: str) -> Cause:
         ("id 33ed2478 not found in repository", Cause.DAMAGED),
         ("LoadRaw(<index/580cd7cec3>): invalid data returned", Cause.DAMAGED),
         ("Fatal: packs from index missing in repo", Cause.DAMAGED),
+        ("ReadFull(<data/525bfbdbe6>): Key not found", Cause.DAMAGED),
+        ("ReadFull(<data/525bfbdbe6>): <data/525bfbdbe6> does not exist", Cause.DAMAGED),
         ("ReadFull(<data/525bfbdbe6>): connection refused", Cause.UNREACHABLE),
+        ("Load(<data/525bfbdbe6>, 9, 0) failed: The Access Key Id you provided does not exist", Cause.READ_FAILED),
+        ("Load(<data/525bfbdbe6>, 9, 0) failed: The specified bucket does not exist", Cause.READ_FAILED),
+        ("Load(<data/525bfbdbe6>, 9, 0) failed: googleapi: Error 403: Quota exceeded", Cause.READ_FAILED),
         ("Load(<lock/525bfbdbe6>, 0, 0) failed: <lock/525bfbdbe6> does not exist", Cause.OTHER),
         ("unable to create lock in backend: client.PutObject: Access Denied", Cause.READ_ONLY),
         ("unable to create lock in backend: connection refused", Cause.UNREACHABLE),
@@ -43,6 +48,44 @@ def cause_of(*errors: str) -> Cause:
 )
 def test_an_error_has_its_cause(error: str, cause: Cause) -> None:
     assert cause_of(error) is cause
+
+
+@pytest.mark.parametrize(
+    ("errors", "cause"),
+    [
+        (["Load(<data/8f9b914546>, 9, 0) failed: readFull: unexpected EOF"], Cause.READ_FAILED),
+        (["List(data) failed: Access Denied", *["pack eae6f915: does not exist"] * 20_000], Cause.READ_FAILED),
+        (["pack eae6f915: does not exist", *["Load(<data/8f>, 9, 0) failed: Access Denied"] * 100], Cause.DAMAGED),
+        (["Load(<data/8f9b914546>, 9, 0) failed: read /repository/data/8f: input/output error"], Cause.DAMAGED),
+        (["a fault that skep does not know"], Cause.DAMAGED),
+    ],
+)
+def test_a_failed_check_is_damage_unless_only_a_refusal_explains_it(errors: list[str], cause: Cause) -> None:
+    order = Order("job", "prod", "A", "offsite", Check())
+    end = Verdict(RunState.FAILED, exit_code=1)
+    log = [LogLine(0, True, text) for text in (*errors, "Fatal: repository contains errors")]
+    assert failure(order, None, "a", end, log[-(lines_needed(order.action, end) or 0) :]).cause is cause
+
+
+@pytest.mark.parametrize(
+    ("last_line", "cause"),
+    [
+        ("Load(<data/8f9b914546>, 9, 0) failed: readFull: unexpected EOF", Cause.READ_FAILED),
+        ("Load(<data/8f9b914546>, 9, 0) operation successful after 1 retries", None),
+    ],
+)
+def test_a_check_is_given_up_with_its_first_download(last_line: str, cause: Cause | None) -> None:
+    retry = "Load(<data/8f9b914546>, 9, 0) returned error, retrying after 58.8s: readFull: unexpected EOF"
+    log = [LogLine(0, True, retry), LogLine(0, True, last_line)]
+    outcome = progress(Order("job", "prod", "A", "offsite", Check()), None, "a", log).outcome
+    assert (outcome.cause if isinstance(outcome, JobFailure) else None) is cause
+
+
+def test_a_listing_names_the_refusal_of_the_snapshots_that_it_lacks() -> None:
+    errors = ["Load(<snapshot/eab5769322>, 0, 0) failed: cap exceeded", 'Ignoring "eab57693": cap exceeded']
+    log = [*(LogLine(0, True, text) for text in errors), LogLine(0, False, '[{"id": "0a", "tags": []}]')]
+    listing = result(Order("job", "prod", "A", "offsite", ListSnapshots()), None, "", "a", log)
+    assert listing.unread_text == "restic cannot read 1 of the repository's snapshots (cap exceeded)"
 
 
 def test_an_sftp_login_that_prints_is_named() -> None:
@@ -65,7 +108,7 @@ def test_a_lock_is_named_with_its_holder_and_age(age: str, shown: str) -> None:
 def test_a_prune_that_could_not_delete_has_failed_whatever_its_code() -> None:
     log = [LogLine(0, False, "removing 2 old packs"), LogLine(0, True, "unable to remove data/0a from the repository")]
     order = Order("job", "prod", "A", "offsite", Prune())
-    assert (result(order, "", "a", log[:1]), result(order, "", "a", log)) == (Pruned(True), undeleted(order))
+    assert [result(order, None, "", "a", lines) for lines in (log[:1], log)] == [Pruned(True), undeleted(order)]
 
 
 def test_the_errors_that_follow_from_damage_do_not_hide_it() -> None:

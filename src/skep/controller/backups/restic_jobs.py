@@ -355,7 +355,7 @@ class ResticJobs:
             with suppress(NotFoundError, RejectedError):
                 log = await driver.output(part, restic_output.lines_needed(action, part.end))
         if has_succeeded or restic_output.lacks_only_deleted_files(action, part.end, log):
-            outcome = restic_output.result(order, place.origin, part.node_name, log)
+            outcome = restic_output.result(order, repository, place.origin, part.node_name, log)
         else:
             outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
         id = restic_output.repository_id(log)

@@ -423,7 +423,7 @@ def _unread(request: TransferRequest, found: Sequence[_Listings]) -> Iterator[st
         if request.repository in ("", name):
             if others := [other for other in _readable(found[0]) if other != name]:
                 error += f". To do without it, add --from {others[0]}"
-            if failure.cause in (Cause.UNREACHABLE, Cause.OTHER):
+            if failure.cause in (Cause.UNREACHABLE, Cause.READ_FAILED, Cause.OTHER):
                 raise UnavailableError(error)
             raise RefusedError(error)
         yield error

@@ -45,7 +45,7 @@ def suspects_of(failed: Transfer | StackTransfer) -> tuple[Suspect, ...]:
 
 
 def _repository_suspects(name: str, cause: Cause | None) -> tuple[Suspect, ...]:
-    is_closed = cause in (Cause.UNREACHABLE, Cause.WRONG_PASSWORD, Cause.READ_ONLY)
+    is_closed = cause in (Cause.UNREACHABLE, Cause.READ_FAILED, Cause.WRONG_PASSWORD, Cause.READ_ONLY)
     return (Suspect(RootFault.CLOSED_REPOSITORY, name),) if is_closed else ()
 
 

@@ -2,6 +2,10 @@
 
 restic exits with 1 for many causes, and its JSON has only a message for them. No other module knows their wording.
 
+A *refusal* is a download or listing that the storage has denied or broken off. `restic check` calls the repository
+damaged after one, with the same exit code and the same fields as for real damage: a refused index sets
+`suggest_repair_index`, and a cut download is among the `broken_packs`. Only restic's line about the request tells.
+
 An *origin* is the ID of a Swarm or plain Engine. It tells apart clusters of the same name, as after a rebuild.
 """
 
@@ -59,10 +63,20 @@ _WORDS = {
     Cause.READ_ONLY: re.compile(r"unable to create lock in backend"),
     Cause.UNDELETED: re.compile(r"unable to remove .* from the repository|^Remove\(<(data|index)/\w+>\) failed"),
 }
+_BROKEN_FILE = r"(?i:no such file|(key|file|object|blob|>) (does not|doesn't) exist|key not found|too.short)"
+"""The errors of storages for a missing or truncated file. "The Access Key Id you provided does not exist" is none."""
+_NO_REFUSAL = re.compile(f"{_BROKEN_FILE}|input/output error")
+_FAILED_READ = re.compile(r"(?P<request>Load\(<\w+/\w*>, \d+, \d+\)|List\(\w+\)) failed: (?P<reason>.*)")
+"""restic's line for a download or listing that it has given up."""
 _DAMAGE = re.compile(
-    r"repository contains errors|packs from index missing|ciphertext verification failed|invalid data returned"
-    r"|nonce is invalid|not found in (repository|index)|<data/\w+>.*(no such file|not exist|too short)"
+    r"packs from index missing|ciphertext verification failed|invalid data returned|nonce is invalid"
+    rf"|not found in (repository|index)|unexpected (file size|pack id)|<data/\w+.*{_BROKEN_FILE}"
 )
+"""The errors that prove damage, even beside a refusal."""
+_UNLISTED_PACK = re.compile(r"pack \w+: does not exist")
+"""A check says so of a missing pack, but also of each pack after a refused listing."""
+_CHECK_FAILED = "repository contains errors"
+"""The last error of a check that has met any fault."""
 _DELETED = re.compile(r"(lstat|open|incomplete metadata for .*: xattr\.\w+) .*: no such file or directory")
 """The error for a file that was deleted during a backup.
 
@@ -82,6 +96,12 @@ _SFTP_ADVICE = (
     ". The SFTP login prints a text, as from ~/.bashrc. Remove that, or set `Subsystem sftp internal-sftp` in the "
     "server's sshd_config"
 )
+_DENIED = re.compile(r"access denied|cap.exceeded", re.IGNORECASE)
+"""S3 has the same status for a cap as for a missing right, and the answer to restic's first request has no text."""
+_CAP_ADVICE = (
+    "Check the key's rights, and the provider's daily caps on requests and downloads. A free Backblaze account "
+    "allows 2,500 reads and 2,500 listings a day, and then refuses restores too"
+)
 _UNLISTED_KEYS = "List(key) failed"
 _ID = re.compile(r'\s*"id": "(\w+)"')
 _RETRY = re.compile(r"returned error, retrying after \S+ ")
@@ -92,6 +112,7 @@ _HEADLINES = {
     Cause.WRONG_PASSWORD: "the password does not open repository {repository}",
     Cause.NO_REPOSITORY: "repository {repository} does not exist",
     Cause.UNREACHABLE: "{node} cannot reach repository {repository}",
+    Cause.READ_FAILED: "{node} cannot download from repository {repository}",
     Cause.LOCKED: "repository {repository} is locked by another job",
     Cause.READ_ONLY: "repository {repository} accepts no writes",
     Cause.UNDELETED: "repository {repository} has refused to delete files. If it is append-only, remove `keep` from "
@@ -121,7 +142,7 @@ def lines_needed(action: restic.Action, end: Verdict) -> int | None:
     """How much of the end of its log tells a job's outcome. None for all of it."""
     if end.state is RunState.SUCCEEDED:
         return None if _is_listing(action) or isinstance(action, restic.Prune) else TAIL
-    if _is_incomplete(action, end):
+    if _is_incomplete(action, end) or isinstance(action, restic.Check):
         return None
     return FAILED_RESTORE_TAIL if isinstance(action, restic.Restore | restic.FetchBuild) else TAIL
 
@@ -157,7 +178,11 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     cause = None if done or total else _why_hopeless(order, retries)
-    outcome = _with_address_advice(_failure(cause, order, node, detail), repository) if cause else None
+    if retries and isinstance(order.action, restic.Check) and (refusals := _refusals(log)) and not _damage(log):
+        # restic would retry each further pack for 15 minutes too, and the check's lock holds up all backups.
+        cause = Cause.READ_FAILED
+        detail = _redacted(refusals[-1]["reason"], repository)
+    outcome = _with_advice(_failure(cause, order, node, detail), repository) if cause else None
     return JobState(outcome, may_run=True, has_started=True, done_bytes=done, total_bytes=total, detail=detail)
 
 
@@ -188,24 +213,46 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     if end.exit_code is None:
         return _failure(Cause.INTERRUPTED, order, node, end.message)
     errors = list(_errors(log[-TAIL:]))
-    damage = list(filter(_DAMAGE.search, _errors(log)))
+    damage = _damage(log)
+    refusals = _refusals(log)
     codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
     cause_in_log = Cause.DAMAGED if damage else _cause_by_wording(errors)
+    if refusals and not damage:
+        cause_in_log = Cause.READ_FAILED
     cause = codes.get(end.exit_code) or cause_in_log or Cause.OTHER
     if cause is Cause.LOCKED and (holders := [*filter(None, map(_HOLDER.search, errors))]):
         return JobFailure(cause, _lock_text(order.repository, holders[-1]))
-    if cause is Cause.DAMAGED and not isinstance(order.action, restic.Check):
+    if cause is Cause.DAMAGED:
         errors = damage[-1:]
+    elif cause is Cause.READ_FAILED:
+        errors = [refusals[-1]["reason"]]
     if len(errors) > 1 and errors[-2].endswith(errors[-1]):
         errors = errors[:-1]  # restic's last word only repeats the end of the error before it
     quoted = errors[-2:] if errors and cause is not Cause.INTERRUPTED else [end.message]
     advice = _SFTP_ADVICE if any(map(_SFTP_NOISE.search, errors)) else ""
     found = _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
-    return _with_address_advice(found, repository)
+    return _with_advice(found, repository)
 
 
-def _with_address_advice(found: JobFailure, repository: Repository | None) -> JobFailure:
-    """Add the form of an S3 address to a failure that a misplaced bucket would explain."""
+def _refusals(log: Sequence[LogLine]) -> list[re.Match[str]]:
+    """The downloads and listings that have failed, although nothing says that their files are missing or broken."""
+    failed = filter(None, map(_FAILED_READ.fullmatch, _errors(log)))
+    return [read for read in failed if not _NO_REFUSAL.search(read["reason"])]
+
+
+def _damage(log: Sequence[LogLine]) -> list[str]:
+    """The errors that show damage. Without a refusal, any failed check does, whatever it has found."""
+    errors = list(_errors(log))
+    refused = {refusal["request"] for refusal in _refusals(log)}
+    missing = [] if "List(data)" in refused else list(filter(_UNLISTED_PACK.match, errors))
+    proofs = [*filter(_DAMAGE.search, errors), *missing]
+    return proofs if proofs or refused else [error for error in errors if _CHECK_FAILED in error]
+
+
+def _with_advice(found: JobFailure, repository: Repository | None) -> JobFailure:
+    """Add advice to a failure that a provider's cap, or a misplaced bucket in an S3 address, would explain."""
+    if _DENIED.search(found.message):
+        return replace(found, message=f"{found.message.removesuffix('.')}. {_CAP_ADVICE}")
     url = repository.url if repository else ""
     lacks_keys = found.cause is Cause.WRONG_PASSWORD or _UNLISTED_KEYS in found.message
     if lacks_keys and may_have_bucket_in_server(url):
@@ -268,12 +315,21 @@ def _redacted(text: str, repository: Repository | None) -> str:
 # --- Results
 
 
-def result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
-    """The outcome of a job that has exited with 0. That alone does not prove that a draft was confirmed."""
+def result(order: Order, repository: Repository | None, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:
+    """The outcome of a job that has exited with 0. That alone does not prove that a draft was confirmed.
+
+    restic leaves refused snapshots out of a listing. If none remains, that must not pass for "there is no backup".
+    """
     try:
-        return _result(order, origin, node, log)
+        outcome = _result(order, origin, node, log)
     except (ValueError, KeyError):
-        return _failure(Cause.OTHER, order, node, "its log does not have its result")
+        outcome = _failure(Cause.OTHER, order, node, "its log does not have its result")
+    if not (isinstance(outcome, JobFailure | restic.Listing) and (refusals := _refusals(log))):
+        return outcome
+    reason = _redacted(refusals[-1]["reason"], repository)
+    if isinstance(outcome, restic.Listing) and (list_at(_output(log)) or not outcome.unread):
+        return replace(outcome, refusal=reason)
+    return _with_advice(_failure(Cause.READ_FAILED, order, node, reason), repository)
 
 
 def repository_id(log: Sequence[LogLine]) -> str:

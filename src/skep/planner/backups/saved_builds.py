@@ -118,7 +118,7 @@ def after_failure(record: BuildBackupRecord, failure: JobFailure, now_s: float) 
     """The record after a failed round."""
     if failure.cause is Cause.NO_REPOSITORY:
         record = replace(record, loadable=(), snapshots={}, released={})
-    if failure.cause in (Cause.UNREACHABLE, Cause.WRONG_PASSWORD, Cause.DAMAGED):
+    if failure.cause in (Cause.UNREACHABLE, Cause.READ_FAILED, Cause.WRONG_PASSWORD, Cause.DAMAGED):
         record = replace(record, is_unreadable=True)
     return replace(
         record,

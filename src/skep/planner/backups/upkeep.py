@@ -38,6 +38,9 @@ PRUNE_EVERY_S = DAY_S
 RETRY_FIRST_S = 60.0
 RETRY_MAX_S = 3600.0
 
+REREAD_MAX_S = 7 * DAY_S
+"""The longest pause after a check or prune whose downloads have failed. The first is a day."""
+
 LIMITS_S = {Chore.RETAIN: 3600.0, Chore.THIN: 3600.0, Chore.PRUNE: DAY_S, Chore.CHECK: DAY_S}
 """After this time a job is stopped, and has failed."""
 
@@ -164,10 +167,17 @@ def _delayed(task: UpkeepTask, record: UpkeepRecord, now_s: float) -> UpkeepTask
 
 
 def retry_s(setback: Setback) -> float:
-    """When a failed chore is repeated. After damage, a check reads all data, so it waits longer."""
+    """When a failed chore is repeated. After damage, a check reads all data, so it waits longer.
+
+    A check or prune may have used up a provider's daily cap on downloads by itself. Quick retries would do so again
+    on each day, and the provider would then refuse backups and restores too.
+    """
     if setback.cause is Cause.DAMAGED:
         return setback.at_s + DAY_S
-    return setback.at_s + min(RETRY_MAX_S, RETRY_FIRST_S * 2.0 ** min(setback.count - 1, 10))
+    factor = 2.0 ** min(setback.count - 1, 10)
+    if setback.cause is Cause.READ_FAILED and setback.chore in (Chore.CHECK, Chore.PRUNE):
+        return setback.at_s + min(REREAD_MAX_S, DAY_S * factor)
+    return setback.at_s + min(RETRY_MAX_S, RETRY_FIRST_S * factor)
 
 
 def _past(time_s: float, now_s: float) -> float:

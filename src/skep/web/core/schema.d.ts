@@ -116,7 +116,7 @@ export interface CancelRoundBody {
   why?: string;
 }
 
-export type Cause = "wrong-password" | "no-repository" | "unreachable" | "locked" | "read-only" | "undeleted" | "disk-full" | "incomplete" | "damaged" | "no-volume" | "no-snapshot" | "node-down" | "not-started" | "interrupted" | "other";
+export type Cause = "wrong-password" | "no-repository" | "unreachable" | "read-failed" | "locked" | "read-only" | "undeleted" | "disk-full" | "incomplete" | "damaged" | "no-volume" | "no-snapshot" | "node-down" | "not-started" | "interrupted" | "other";
 
 export interface ChangeView {
   remarks: Array<Remark>;
