@@ -2,6 +2,9 @@
 
 from dataclasses import dataclass
 
+DUMP_SHRUNK = "DumpShrunk"
+"""The reason of the problem."""
+
 
 def has_shrunk(before_bytes: int, after_bytes: int) -> bool:
     """Whether a dump has less than half the size of an earlier one. Only dumps of one recipe compare."""
@@ -27,7 +30,7 @@ class Shrinkage:
     small: the first dump that had shrunk.
     is_routine: it resembles a recent fall, as when a job empties a table every night.
     has_recovered: the database has had about its full size again.
-    is_restored: a restore has brought that size back.
+    is_restored: a restore has brought back the data from before it.
     """
 
     good: SizedDump

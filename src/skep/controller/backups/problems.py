@@ -37,6 +37,7 @@ from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.due_times import schedule_name, schedules_of
 from skep.planner.sets.frequent_problems import FREQUENT_OVERDUE, frequent_problems
 from skep.planner.sets.problems import OVERDUE, stack_problems
+from skep.planner.sets.shrunk_dumps import shrinkage_problems
 from skep.ports import Clock, Store
 from skep.store.documents import BACKUP_SCHEDULES_PATH, STACK_SCHEDULES_PATH, decode
 
@@ -141,7 +142,9 @@ class BackupProblems:
         }
         record = self._stacks.of(name)
         problems = stack_problems(record, covered, starts, self._clock.wall_s())
-        problems += frequent_problems(record, covered, self._clock.wall_s()) if covered else ()
+        if covered:
+            problems += frequent_problems(record, covered, self._clock.wall_s())
+            problems += shrinkage_problems(self._stacks.document(name), covered, self._clock.wall_s())
         if covered and covered.members and covered.policy.schedule and (good := record.last_good):
             of_volumes = self._records.of_stack(good.cluster, name)
             of_set = (stored.transfer for stored in of_volumes if stored.set_id == good.set_id)

@@ -26,6 +26,7 @@ from skep.planner.backups.saved_builds import surplus_builds
 from skep.planner.backups.upkeep import Covered
 from skep.planner.sets.frequent import last_ordinary_good
 from skep.planner.sets.retention import Retention, frequent_among, needed_sets, snapshots_to_forget
+from skep.planner.sets.shrunk_dumps import backups_to_keep
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
@@ -134,6 +135,7 @@ class Retentions:
         if good and good.release and _previous_keep(document) != keep:
             keep = None  # a `keep` that came with a release waits for the next backup
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | self._in_use()
+        spared |= backups_to_keep(self.stacks.document(covered.name), self.clock.wall_s())
         # A restore of another stack may read one of these sets, and is not in this stack's record.
         spared |= {stored.transfer.set_id for stored in self.stacks.unfinished() if stored.transfer.source_stack}
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)

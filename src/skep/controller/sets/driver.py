@@ -35,7 +35,7 @@ from skep.planner.sets.dumps_only import NothingToSaveError
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.plans import require_consent
-from skep.planner.sets.records import last_dumps, reservation_of
+from skep.planner.sets.records import reservation_of
 from skep.planner.sets.reports import event_of
 from skep.planner.sets.steps import StackTransferFacts
 from skep.ports import Clock
@@ -225,7 +225,6 @@ class StackTransferDriver:
             volume_transfer=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
             other_stack_transfers=[other for other in self._records.unfinished() if other.owner != stored.owner],
             is_pruning=self._restic_jobs.is_pruning(stored.transfer.repository),
-            last_dumps=last_dumps(record),
             last_good=record.last_good,
             all_volume_transfers=self._volume_transfers.records.unfinished(),
         )

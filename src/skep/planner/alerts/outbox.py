@@ -24,6 +24,7 @@ from skep.model.alerts import (
 )
 from skep.model.errors import shortened
 from skep.model.overview import Attention, ProblemView
+from skep.model.shrunk_dumps import DUMP_SHRUNK
 from skep.model.suggest import SiteKind
 from skep.model.urls import DomainView, UrlState
 from skep.planner.alerts.text import FAILED_RUNS, has_failed
@@ -61,6 +62,10 @@ _WORST_FIRST = (
     UrlState.UNKNOWN,
     UrlState.ANSWERING,
 )
+
+_TOLD_ONCE = frozenset({DUMP_SHRUNK})
+"""The reasons of problems that cause no reminder and no resolution. A user may have meant them, and they expire
+whether or not the harm is undone."""
 
 RECEIVER = "receiver"
 """The kind of a failing receiver's problem."""
@@ -170,7 +175,7 @@ def _followed(watched: TrackedProblem, wait_s: float, findings: Findings) -> Tra
     alert = replace(alert, ended_s=alert.ended_s or now_s)
     if not _has_passed(wait_s, alert.ended_s, now_s):
         return replace(watched, alert=alert)
-    if not watched.has_lasted:
+    if not watched.has_lasted or watched.told in _TOLD_ONCE:
         return None
     outcome = shortened(problem.cause, TEXT_MAX) if problem else ""
     return replace(watched, alert=replace(alert, state=AlertState.RESOLVED, outcome=outcome))
@@ -260,7 +265,8 @@ def _are_problems_due(outbox: Outbox, receiver: Receiver, needing: Collection[st
         return has_news
     if has_news or more > outbox.more:
         return _has_passed(receiver.update_s, outbox.problems_s, now_s)
-    return bool(lasting) and _has_passed(receiver.repeat_s, outbox.problems_s, now_s)
+    needs_reminder = any(entry.told not in _TOLD_ONCE for entry in lasting)
+    return needs_reminder and _has_passed(receiver.repeat_s, outbox.problems_s, now_s)
 
 
 def _is_urgent(outbox: Outbox, receiver: Receiver, needing: Mapping[str, ProblemView], now_s: float) -> bool:

@@ -19,6 +19,7 @@ from skep.model.sets import (
 )
 from skep.model.transfers import Reservation, TransferState
 from skep.planner.backups.clocks import is_future
+from skep.planner.sets.shrunk_dumps import with_dump_sizes
 
 KEPT = 5
 """Ended transfers of each kind and state that a stack's history keeps. Each step rewrites them all."""
@@ -65,8 +66,11 @@ def with_transfer(document: StoredStackTransfers, new: StoredStackTransfer) -> S
 
 def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) -> StoredStackTransfers:
     """Replace a transfer. Its success, its saved dumps and its use of the day's stop are noted in the same write."""
-    transfer = changed.transfer
     before = document.named(changed.transfer.id)
+    if before:
+        dump_sizes, changed = with_dump_sizes(document, before, changed)
+        document = replace(document, dump_sizes=dump_sizes)
+    transfer = changed.transfer
     good = document.last_good
     document = replace(document, transfers=tuple(changed if old is before else old for old in document.transfers))
     has_stopped_instead = transfer.freeze_fault and transfer.services and changed.volumes and changed.volumes.may_stop
@@ -115,16 +119,6 @@ def _with_saved_dumps(document: StoredStackTransfers, stored: StoredStackTransfe
 def without_dump(document: StoredStackTransfers, lost: SavedDump) -> StoredStackTransfers:
     """Forget a dump whose repository is gone."""
     return replace(document, newer_dumps=tuple(dump for dump in document.newer_dumps if dump != lost))
-
-
-def last_dumps(record: StackTransferRecord) -> dict[str, StackPartView]:
-    """By volume, its dump in the newest good backup that has one. A set of a stopped database has none.
-
-    Frequent backups write no events. So they come last, or no user would hear that a dump has shrunk.
-    """
-    backups = (transfer for transfer in record.ordinary if transfer.kind is StackTransferKind.BACKUP)
-    good = [*(backup for backup in backups if backup.state is TransferState.SUCCEEDED), record.last_good]
-    return {part.volume: part for backup in reversed(good) if backup for part in backup.parts if part.service}
 
 
 def undrilled_set(record: StackTransferRecord) -> StackTransfer | None:

@@ -1,0 +1,112 @@
+"""An emptied database: the alerts that a receiver gets, and the backups that the advised command still finds."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from skep.model.alerts import Message
+from skep.planner.alerts.text import text_of
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application
+from tests.sim.sets.test_frequent import RARELY, open_frequent
+from tests.sim.sets.test_schedules import OPS, with_alerts
+
+pytestmark = pytest.mark.slow
+
+DAY_S = 86_400
+FULL, EMPTY = 579 * 1024, 3 * 1024
+ADVISED = re.compile(r"skep stack restore shop db --at (\w+) --from (\w+) --wait")
+
+
+def resize(app: Application, size_bytes: int) -> None:
+    app.restic.put(app.home(DATA).host, DATA, replace(app.content(DATA), size_bytes=size_bytes))
+
+
+def messages(app: Application) -> list[Message]:
+    """The messages that mention a dump that has shrunk."""
+    sent = {message.id: message for message in app.sim.senders.accepted(OPS.name)}.values()
+    return [message for message in sent if any(alert.reason == "DumpShrunk" for alert in message.problems)]
+
+
+async def listed(app: Application) -> list[str]:
+    backups = await app.core.sets.backups("shop")
+    return [backup.id[:8] for backup in (*backups.sets, *backups.dumps)]
+
+
+async def pass_time(app: Application, seconds: float) -> None:
+    """Let time pass without simulating it, and give the scheduler and the retention a few turns."""
+    app.sim.clock.step(seconds)
+    await app.sim.clock.sleep(400)
+
+
+async def scheduled_backup(app: Application, size_bytes: int):
+    resize(app, size_bytes)
+    await app.start(BACKUP, due_s=app.sim.clock.wall_s())
+    backup = await app.result()
+    assert backup.state == "succeeded"
+    await app.sim.clock.sleep(60)
+    return backup
+
+
+async def open_nightly(app: Application) -> None:
+    app.policy |= {"schedule": RARELY, "drill": RARELY, "keep": {"last": 1}}
+    await app.open()
+
+
+@pytest.mark.guard
+@with_alerts
+async def test_keep_spares_the_last_good_backup(app: Application) -> None:
+    await open_nightly(app)
+    good = await scheduled_backup(app, FULL)
+    await scheduled_backup(app, EMPTY)
+    last = await scheduled_backup(app, EMPTY)
+    assert await listed(app) == [last.set_id[:8], good.set_id[:8]]
+    assert len(messages(app)) == 1
+
+
+@pytest.mark.parametrize("files", ["frozen", "stopped"], ids=["complete", "only dumps"])
+def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> None:
+    async def test(app: Application) -> None:
+        app.policy |= {"keep": {"last": 1}, "while": files}
+        await open_frequent(app)
+        resize(app, FULL)
+        await app.sim.clock.sleep(600)
+        resize(app, EMPTY)
+        await app.sim.clock.sleep(400)
+        [message] = messages(app)
+        print(text_of(message))
+        set_id, repository = ADVISED.search(text_of(message)).groups()
+        assert f"The last good backup is {set_id}" in text_of(message)
+
+        for _ in range(6):
+            await app.restart()
+            await pass_time(app, 1.1 * DAY_S)
+        assert messages(app) == [message]
+        assert "DumpShrunk" not in await app.problems(0)
+        assert set_id not in [transfer.set_id[:8] for transfer in app.core.sets.records.of("shop").transfers]
+        assert len(await listed(app)) <= 4
+
+        app.expect_losses()
+        await app.start(RESTORE, selected=("db",), set_id=set_id, repository=repository, force=True)
+        assert (await app.result()).state == "succeeded"
+        assert app.content(DATA).size_bytes == FULL
+        await pass_time(app, 8 * DAY_S)
+        await scheduled_backup(app, FULL)
+        assert set_id not in await listed(app)
+
+    with_alerts(test)()
+
+
+@with_alerts
+async def test_a_restore_ends_the_problem_and_a_second_loss_alerts_again(app: Application) -> None:
+    await open_nightly(app)
+    app.expect_losses()
+    good = await scheduled_backup(app, FULL)
+    small = await scheduled_backup(app, EMPTY)
+    await app.do(RESTORE, set_id=small.set_id, force=True)
+    assert "DumpShrunk" in await app.problems()
+    await app.do(RESTORE, selected=("db",), set_id=good.set_id, force=True)
+    assert "DumpShrunk" not in await app.problems()
+    await scheduled_backup(app, EMPTY)
+    await app.sim.clock.sleep(400)
+    assert [ADVISED.search(text_of(message))[1] for message in messages(app)] == [good.set_id[:8]] * 2
