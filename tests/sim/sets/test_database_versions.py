@@ -187,7 +187,9 @@ async def test_a_dump_of_less_than_half_the_last_gets_a_warning(app: Application
     await app.start(BACKUP)
     backup = await app.result()
     assert backup.state == "succeeded"
-    assert re.match("shop_db may have lost data: its dump has .*, and the last one had ", backup.warning)
+    assert re.match(
+        "database shop_db may have lost data: its dump has shrunk from .* restores the last", backup.warning
+    )
     await app.do(BACKUP)
 
 

@@ -14,7 +14,7 @@ from tests.sim.sets.test_schedules import OPS, with_alerts
 pytestmark = pytest.mark.slow
 
 DAY_S = 86_400
-FULL, EMPTY = 579 * 1024, 3 * 1024
+FULL, EMPTY = 20 * 10**6, 3000
 ADVISED = re.compile(r"skep stack restore shop db --at (\w+) --from (\w+) --wait")
 
 
@@ -23,9 +23,9 @@ def resize(app: Application, size_bytes: int) -> None:
 
 
 def messages(app: Application) -> list[Message]:
-    """The messages that mention a dump that has shrunk."""
+    """The messages about a dump that has shrunk. That of another problem may list it as still open."""
     sent = {message.id: message for message in app.sim.senders.accepted(OPS.name)}.values()
-    return [message for message in sent if any(alert.reason == "DumpShrunk" for alert in message.problems)]
+    return [message for message in sent if "may have lost data" in text_of(message)]
 
 
 async def listed(app: Application) -> list[str]:
@@ -64,17 +64,29 @@ async def test_keep_spares_the_last_good_backup(app: Application) -> None:
     assert len(messages(app)) == 1
 
 
+@with_alerts
+async def test_the_alert_gets_no_reminder_and_no_false_resolution(app: Application) -> None:
+    await open_nightly(app)
+    await scheduled_backup(app, FULL)
+    await scheduled_backup(app, EMPTY)
+    await pass_time(app, DAY_S)
+    assert "DumpShrunk" in await app.problems(0)
+    await pass_time(app, 3 * DAY_S)
+    assert not await app.problems(0)
+    assert len(app.sim.senders.accepted(OPS.name)) == 1
+
+
 @pytest.mark.parametrize("files", ["frozen", "stopped"], ids=["complete", "only dumps"])
 def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> None:
     async def test(app: Application) -> None:
         app.policy |= {"keep": {"last": 1}, "while": files}
         await open_frequent(app)
+        app.expect_losses()
         resize(app, FULL)
-        await app.sim.clock.sleep(600)
+        await app.sim.clock.sleep(300)
         resize(app, EMPTY)
         await app.sim.clock.sleep(400)
         [message] = messages(app)
-        print(text_of(message))
         set_id, repository = ADVISED.search(text_of(message)).groups()
         assert f"The last good backup is {set_id}" in text_of(message)
 
@@ -86,7 +98,6 @@ def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> 
         assert set_id not in [transfer.set_id[:8] for transfer in app.core.sets.records.of("shop").transfers]
         assert len(await listed(app)) <= 4
 
-        app.expect_losses()
         await app.start(RESTORE, selected=("db",), set_id=set_id, repository=repository, force=True)
         assert (await app.result()).state == "succeeded"
         assert app.content(DATA).size_bytes == FULL

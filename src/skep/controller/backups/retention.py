@@ -137,7 +137,8 @@ class Retentions:
         spared = needed_sets(before, record, covered.policy) | spared_sets(document) | self._in_use()
         spared |= backups_to_keep(self.stacks.document(covered.name), self.clock.wall_s())
         # A restore of another stack may read one of these sets, and is not in this stack's record.
-        spared |= {stored.transfer.set_id for stored in self.stacks.unfinished() if stored.transfer.source_stack}
+        of_others = (stored.transfer for stored in self.stacks.unfinished() if stored.transfer.source_stack)
+        spared |= {id for restore in of_others for id in restore.set_ids}
         rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers)
         surplus = snapshots_to_forget(listing, rules, self.clock.wall_s())
         if only_frequent:

@@ -78,42 +78,74 @@ def with_change(document: StoredStackTransfers, changed: StoredStackTransfer) ->
         document = replace(document, unfrozen_due_s=transfer.due_s)
     if transfer.is_active:
         document = _with_saved_dumps(document, changed)
-    has_just_succeeded = before and before.transfer.is_active and transfer.is_complete
+    has_just_succeeded = before and before.transfer.is_active and transfer.state is TransferState.SUCCEEDED
     if not has_just_succeeded or transfer.source_stack:  # another stack's set is no backup of this one
+        return document
+    if transfer.kind is StackTransferKind.RESTORE:
+        return _with_restored_dumps(_with_restored_set(document, transfer), transfer)
+    if not transfer.is_complete:
         return document
     if transfer.kind is StackTransferKind.DRILL:
         # The drill of an old set must not replace the proof of a newer one.
         proof = document.last_proof
         is_older = proof and good and transfer.set_s < min(proof.set_s, good.set_s)
         return document if is_older else replace(document, last_proof=transfer)
-    # A restore shows that its set is good too. After a rebuild, that is all that the store knows.
-    is_newer = good is None or (good.set_s < transfer.set_s and not is_future(transfer.set_s, transfer.ended_s))
-    is_same = good is not None and good.set_id == transfer.set_id  # its seal has a rounded time, which may be later
-    is_news = transfer.kind is StackTransferKind.BACKUP or (is_newer and not is_same)
-    if not is_news:
-        return document
     # A backup follows all dumps, whatever the clock says.
-    dumps = () if transfer.kind is StackTransferKind.BACKUP else document.newer_dumps
-    newer_dumps = tuple(dump for dump in dumps if dump.set_s > transfer.set_s)
-    return replace(document, last_good=transfer, lost_with="", newer_dumps=newer_dumps)
+    return replace(document, last_good=transfer, lost_with="", newer_dumps=())
+
+
+def _with_restored_set(document: StoredStackTransfers, restore: StackTransfer) -> StoredStackTransfers:
+    """Note that the set of a restore is good. After a rebuild, that is all that the store knows.
+
+    A restore that has added newer dumps counts with the set of its files, whose age it must not flatter.
+    """
+    if not restore.is_complete:
+        return document
+    if any(part.set_id for part in restore.parts):
+        files = [part for part in restore.parts if not part.service]
+        if not files:
+            return document
+        restore = replace(restore, set_id=files[0].set_id, set_s=files[0].set_s)
+    good = document.last_good
+    is_newer = good is None or (good.set_s < restore.set_s and not is_future(restore.set_s, restore.ended_s))
+    is_same = good is not None and good.set_id == restore.set_id  # its seal has a rounded time, which may be later
+    if is_same or not is_newer:
+        return document
+    newer_dumps = tuple(dump for dump in document.newer_dumps if dump.set_s > restore.set_s)
+    return replace(document, last_good=restore, lost_with="", newer_dumps=newer_dumps)
+
+
+def _with_restored_dumps(document: StoredStackTransfers, restore: StackTransfer) -> StoredStackTransfers:
+    """Note the dumps without a set that a restore has loaded, if the store knows none as new."""
+    dumps = {dump.volume: dump for dump in document.newer_dumps}
+    for part in restore.parts:
+        if part.service and (part.set_id or restore.dumps_only):
+            dump = _saved_dump(restore, part)
+            known = dumps.get(part.volume) or document.last_good
+            is_news = known is None or (known.set_s < dump.set_s and known.set_id != dump.set_id)
+            if is_news and not is_future(dump.set_s, restore.ended_s):
+                dumps[part.volume] = dump
+    return replace(document, newer_dumps=tuple(dumps.values()))
 
 
 def _with_saved_dumps(document: StoredStackTransfers, stored: StoredStackTransfer) -> StoredStackTransfers:
     """Note the dumps of a running backup. They count at once, since its node may die before the files are saved."""
-    backup = stored.transfer
     dumps = {dump.volume: dump for dump in document.newer_dumps}
-    for part in stored.saved_dumps:
-        dumps[part.volume] = SavedDump(
-            backup.stack,
-            part.service,
-            part.volume,
-            backup.cluster,
-            part.node_id,
-            backup.repository,
-            backup.set_id,
-            backup.set_s,
-        )
+    dumps |= {part.volume: _saved_dump(stored.transfer, part) for part in stored.saved_dumps}
     return replace(document, newer_dumps=tuple(dumps.values()))
+
+
+def _saved_dump(transfer: StackTransfer, part: StackPartView) -> SavedDump:
+    return SavedDump(
+        transfer.stack,
+        part.service,
+        part.volume,
+        transfer.cluster,
+        part.node_id,
+        transfer.repository,
+        part.set_id or transfer.set_id,
+        part.set_s or transfer.set_s,
+    )
 
 
 def without_dump(document: StoredStackTransfers, lost: SavedDump) -> StoredStackTransfers:

@@ -45,7 +45,7 @@ def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: S
     verdict = next((state for state in drills if state in (TransferState.SUCCEEDED, TransferState.FAILED)), None)
     proof = now.last_proof if policy.drill or verdict is TransferState.FAILED else None
     recent = (transfer for transfer in now.transfers if transfer.id not in ended)
-    return {transfer.set_id for transfer in (*recent, now.last_good, proof) if transfer}
+    return {id for transfer in (*recent, now.last_good, proof) if transfer for id in transfer.set_ids}
 
 
 def snapshots_to_forget(listing: Listing, rules: Retention, now_s: float) -> list[str]:

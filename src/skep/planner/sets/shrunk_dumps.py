@@ -92,7 +92,8 @@ def _from_history(document: StoredStackTransfers, volume: str) -> DumpSizes | No
 
 
 def _sized(transfer: StackTransfer, part: StackPartView) -> SizedDump:
-    return SizedDump(transfer.repository, transfer.set_id, transfer.set_s, part.size_bytes or 0)
+    set_id = part.set_id or transfer.set_id
+    return SizedDump(transfer.repository, set_id, part.set_s or transfer.set_s, part.size_bytes or 0)
 
 
 def _first(transfer: StackTransfer, part: StackPartView, shrinkages: Sequence[Shrinkage] = ()) -> DumpSizes:
@@ -184,7 +185,7 @@ def backups_to_keep(document: StoredStackTransfers, now_s: float) -> set[str]:
 def _cause(stack: str, service: str, fall: Shrinkage) -> str:
     before = size_text(fall.good.size_bytes)
     after = size_text(fall.small.size_bytes)
-    return f"{stack}_{service} may have lost data: its dump has shrunk from {before} to {after}"
+    return f"database {stack}_{service} may have lost data: its dump has shrunk from {before} to {after}"
 
 
 def _restore_command(stack: str, service: str, dump: SizedDump) -> str:
