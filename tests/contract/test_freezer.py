@@ -7,6 +7,7 @@ from uuid import uuid4
 import pytest
 
 from skep.model.freezes import FreezeAction, FreezeOrder, FreezeState, staged_name
+from skep.planner.backups.long_freezes import cause_text
 from skep.system.clock import SystemClock
 from skep.system.ssh.freezer import FREEZES, SshFreezer
 from tests.e2e.waiting import WITHIN_S, eventually
@@ -272,6 +273,20 @@ async def test_a_disturbed_freeze_does_not_count(real, fault):
         real.host.run(fault)
     report = await real.run(FREEZE)
     assert report.state is DISTURBED, report
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+async def test_folders_have_their_own_share_of_an_estimate(real):
+    real.inside("large", "seq 10600 | xargs mkdir")
+    assert (await real.stage()).long_freeze is None
+    real.inside("large", "seq 10601 17000 | xargs mkdir")
+    real.owner = "next"
+    await real.do(WATCH, is_frequent=True)
+    real.write("large", "newer")
+    freeze = (await real.run(FREEZE, is_frequent=True)).long_freeze
+    assert (freeze.folder_count, freeze.file_count, freeze.copied_count, freeze.file) == (17_001, 3, 1, "rows")
+    assert cause_text(freeze) == "a freeze would take about 2s, for the 17,001 folders of volume large"
 
 
 @pytest.mark.docker

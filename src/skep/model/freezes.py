@@ -80,7 +80,8 @@ class FreezeState(StrEnum):
 class LongFreeze:
     """A host's estimate of a freeze that is too long for a frequent backup, and maybe for any.
 
-    `volume` takes most of the `seconds`. It has `fileCount` files, of which `copiedBytes` must be copied.
+    `volume` takes most of the `seconds`. It has `fileCount` files in `folderCount` folders.
+    `copiedCount` of the files must be copied, and they have `copiedBytes`.
     `file` is the path in it of the largest file that has changed, and `sizeBytes` is the size of that.
     """
 
@@ -90,6 +91,8 @@ class LongFreeze:
     size_bytes: int = 0
     file_count: int = 0
     copied_bytes: int = 0
+    folder_count: int = 0
+    copied_count: int = 0
 
 
 @dataclass(frozen=True, slots=True)

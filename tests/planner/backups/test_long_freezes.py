@@ -26,3 +26,15 @@ def test_the_largest_cost_is_named(size: int, files: int, copied: int, cause: st
     freeze = LongFreeze(10.2, "data", "a.db", size, files, copied)
     assert cause_text(freeze) == f"a freeze would take about 11s, {cause}"
     assert remedy_text(freeze).startswith(remedy)
+
+
+@pytest.mark.parametrize(
+    ("freeze", "cause"),
+    [
+        (LongFreeze(3, "data", "a", 4096, 900, 4096, folder_count=25_000, copied_count=1), "for the 25,000 folders"),
+        (LongFreeze(3, "data", "a", 4096, 12_000, 47 * MIB, copied_count=12_000), "to copy 12,000 files"),
+        (LongFreeze(3, "data", "", 0, 3, 300 * MIB, copied_count=3), "to copy 300MiB"),
+    ],
+)
+def test_no_file_is_blamed_for_the_cost_of_others(freeze: LongFreeze, cause: str) -> None:
+    assert cause_text(freeze) == f"a freeze would take about 3s, {cause} of volume data"

@@ -9,8 +9,11 @@ from skep.model.sizes import size_text
 from skep.model.transfers import StoredTransfer
 from skep.planner.backups.members import Member
 
+# A host copies about so many bytes in the time in which it links a file, creates a folder, or creates a file's copy.
+# These follow from the speeds in `system/ssh/freeze.sh`.
 BYTES_PER_LINK = 2048
-"""A host copies about this much in the time in which it links one file."""
+BYTES_PER_FOLDER = 11_400
+BYTES_PER_COPY = 20_480
 
 
 def is_too_long(freeze: LongFreeze, *, is_frequent: bool) -> bool:
@@ -18,25 +21,31 @@ def is_too_long(freeze: LongFreeze, *, is_frequent: bool) -> bool:
     return freeze.seconds > staging_max_s(is_frequent=is_frequent)
 
 
-def _is_due_to_count(freeze: LongFreeze) -> bool:
-    """Whether the number of files costs more than the changed data."""
-    return not freeze.file or freeze.file_count * BYTES_PER_LINK > freeze.copied_bytes
+def _costliest_count(freeze: LongFreeze) -> str:
+    """Name the files or folders whose number costs the most, or return "" if the copied data costs more than all."""
+    costs = {
+        f"for the {freeze.file_count:,} files": freeze.file_count * BYTES_PER_LINK,
+        f"for the {freeze.folder_count:,} folders": freeze.folder_count * BYTES_PER_FOLDER,
+        f"to copy {freeze.copied_count:,} files": freeze.copied_count * BYTES_PER_COPY,
+    }
+    return max(costs, key=costs.__getitem__) if sum(costs.values()) > freeze.copied_bytes else ""
 
 
 def cause_text(freeze: LongFreeze) -> str:
-    """Say how long the freeze would take, and for which file."""
+    """Say how long the freeze would take, and its main cause."""
     duration = f"a freeze would take about {duration_text(math.ceil(freeze.seconds))}"
-    if _is_due_to_count(freeze):
-        return f"{duration}, for the {freeze.file_count:,} files of volume {freeze.volume}"
+    if count := _costliest_count(freeze):
+        return f"{duration}, {count} of volume {freeze.volume}"
     file = f"the busy file {freeze.file} ({size_text(freeze.size_bytes)})"
     if 2 * freeze.size_bytes > freeze.copied_bytes:
         return f"{duration}, to copy {file} of volume {freeze.volume}"
-    return f"{duration}, to copy {size_text(freeze.copied_bytes)} of volume {freeze.volume}, such as {file}"
+    example = f", such as {file}" if freeze.file else ""
+    return f"{duration}, to copy {size_text(freeze.copied_bytes)} of volume {freeze.volume}{example}"
 
 
 def remedy_text(freeze: LongFreeze | None) -> str:
     """Say how the backup can do without that freeze. A dump replaces all files of its volume."""
-    if freeze and _is_due_to_count(freeze):
+    if freeze and _costliest_count(freeze):
         return f"Give volume {freeze.volume} `while: running`, after moving any database out of it"
     return (
         "Give a database a volume of its own, and its service `x-skep.database` or `x-skep.dump`. "

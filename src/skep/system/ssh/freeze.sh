@@ -5,7 +5,9 @@
 #
 # Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state. After `watch`
 # and `settle`, it has VOLUME=BYTES for each volume of which restic needs to read only so much.
-# Before that, a freeze prints "estimate MS VOLUME FILES COPIED_KIB LARGEST_KIB LARGEST_FILE" for each changed volume.
+# Before that, a freeze prints a line for each changed volume:
+#
+#     estimate MS VOLUME COPIED_FILES COPIED_KIB FILES FOLDERS LARGEST_KIB LARGEST_FILE
 #
 # A staged copy has real copies of the *hot* files, which have changed since the watch began, and hard links to the
 # *cold* ones. Links are live data, so nothing may write to a file in a staged copy.
@@ -26,7 +28,7 @@ readonly UNIT_SETTINGS=(
 )
 
 # The speeds of a small server, from which a freeze is estimated.
-readonly LINKS_PER_MS=50 FILES_PER_MS=5 KIB_PER_MS=100
+readonly LINKS_PER_MS=50 FOLDERS_PER_MS=9 FILES_PER_MS=5 KIB_PER_MS=100
 readonly RESERVE_KIB=65536
 readonly EXTRAS_UNTIL_MS=$((LIMIT_S * 500)) # optional work must not bring a freeze near its limit
 
@@ -79,18 +81,28 @@ is_unchanged() {
 # The test of `find` for a hot file. Links change all ctimes, so only mtimes tell of the earlier attempts.
 readonly HOT=('(' -cnewer "$work/watch.time" -o -newer "$work/first.time" ! -newer "$work/watch.time" ')')
 
-# Prints the milliseconds and KiB that staging takes with links, and then those of a full copy.
-# A second line has the number of files, and the KiB and path of the largest hot one.
+# Prints the milliseconds and the KiB of disk that staging takes with links, and then those of a full copy.
+# A second line has the number and KiB of the files that the former copies, and then those of the latter.
+# A third line has the number of folders, and the KiB and path of the largest hot file.
+#
+# Folders cannot be linked, so each is created anew. It takes room, but has no data to copy.
 estimate() {
-  { find "$1/live/" '(' -type d -o "${HOT[@]}" ')' -printf 'hot %k %P\0' -o -printf 'cold %k\0' 2>/dev/null || true; } |
+  local kinds=(-type d -printf 'folder %k\0' -o "${HOT[@]}" -printf 'hot %k %P\0' -o -printf 'cold %k\0')
+  { find "$1/live/" "${kinds[@]}" 2>/dev/null || true; } |
     tr '\n\0' '?\n' |
-    awk -v links=$LINKS_PER_MS -v files=$FILES_PER_MS -v speed=$KIB_PER_MS '
-      { count[$1]++; kib[$1] += $2; total += $2 }
+    awk -v links=$LINKS_PER_MS -v folders=$FOLDERS_PER_MS -v files=$FILES_PER_MS -v speed=$KIB_PER_MS '
+      BEGIN { largest = 0 }
+      { count[$1]++; kib[$1] += $2 }
       $1 == "hot" && $2 >= most { most = $2; largest = substr($0, 5) }
       END {
-        printf "%.0f %.0f ", NR / links + count["hot"] / files + kib["hot"] / speed, kib["hot"]
-        printf "%.0f %.0f\n", NR / files + total / speed, total
-        print NR, largest
+        all = count["hot"] + count["cold"]
+        all_kib = kib["hot"] + kib["cold"]
+        folders_ms = count["folder"] / folders
+        linked_ms = folders_ms + all / links + count["hot"] / files + kib["hot"] / speed
+        full_ms = folders_ms + all / files + all_kib / speed
+        printf "%.0f %.0f %.0f %.0f\n", linked_ms, kib["folder"] + kib["hot"], full_ms, kib["folder"] + all_kib
+        printf "%.0f %.0f %.0f %.0f\n", count["hot"], kib["hot"], all, all_kib
+        printf "%.0f %s\n", count["folder"], largest
       }'
 }
 
@@ -164,22 +176,25 @@ plan_work() {
 
 # Plans to stage the changed volumes. Ends the action if they cannot fit.
 plan_changed() {
-  local volume entry ms kib full_ms full_kib files largest
+  local volume entry ms kib full_ms full_kib copied copied_kib files files_kib folders largest
   for volume in "${volumes[@]}"; do
     entry=volumes/$volume
     [[ -e $entry/changed ]] || continue
     estimate "$entry" >"$entry/estimate"
     {
       read -r ms kib full_ms full_kib
-      read -r files largest
+      read -r copied copied_kib files files_kib
+      read -r folders largest
     } <"$entry/estimate"
     if ! shows_changes "$entry"; then
       touch "$entry/full"
       ms=$full_ms
       kib=$full_kib
+      copied=$files
+      copied_kib=$files_kib
     fi
     plan_work "$ms" "$kib"
-    echo "estimate $ms $volume $files $kib $largest"
+    echo "estimate $ms $volume $copied $copied_kib $files $folders $largest"
     staged+=("$volume")
     has_room "$volume" 0 || finish failed "the disk is too full to stage $((total_kib / 1024))MiB"
   done

@@ -32,7 +32,8 @@ WAIT_S = 2
 _REPORT = re.compile(rf"({'|'.join(FreezeState)}) (\d+) ?(.*)")
 _CHANGES = re.compile(r"(\S+)=(\d+)")
 _ESTIMATE = re.compile(
-    r"estimate (?P<ms>\d+) (?P<volume>\S+) (?P<files>\d+) (?P<copied>\d+) (?P<size>\d+) ?(?P<file>.*)"
+    r"estimate (?P<ms>\d+) (?P<volume>\S+) (?P<copies>\d+) (?P<copied>\d+) (?P<files>\d+) (?P<folders>\d+) "
+    r"(?P<size>\d+) ?(?P<file>.*)"
 )
 
 # `nice` also lowers the priority on the disk. For the CPU, it counts only within a cgroup.
@@ -126,6 +127,8 @@ def _long_freeze(lines: list[str]) -> LongFreeze | None:
         size_bytes=int(longest["size"]) * 1024,
         file_count=int(longest["files"]),
         copied_bytes=int(longest["copied"]) * 1024,
+        folder_count=int(longest["folders"]),
+        copied_count=int(longest["copies"]),
     )
 
 
