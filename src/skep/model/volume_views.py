@@ -26,12 +26,14 @@ class StackBackupAges:
 
     Each is null if no such volume has a backup. The `unsaved` volumes and paths have none, and would be lost.
     A database outside all volumes is among them as `SERVICE:PATH`.
+    `miss` says why the last frequent backup has saved nothing or only dumps, unless a later backup is complete.
     """
 
     stack: str
     dump: BackupAge | None = None
     files: BackupAge | None = None
     unsaved: tuple[str, ...] = ()
+    miss: str = ""
 
 
 @dataclass(frozen=True, slots=True)

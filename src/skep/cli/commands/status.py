@@ -111,12 +111,18 @@ def _status_lines(found: View, source: list[str], unmanaged: list[str], wide: bo
     rows = [without_data_advice(view, reported) for view in views]
     lines = [*head, *show(tables.keys(rows, tables.WIDE if wide else tables.STATUS))]
     members = tables.members(found["groups"])
-    losses = _loss_lines(found.get("backupAges", ()))  # an older server sends none
+    losses = _loss_lines(found.get("backupAges", ()), reported)  # an older server sends none
     return [*lines, *(["", *show(members)] if wide and members.rows else []), *losses, *problems, *unmanaged]
 
 
-def _loss_lines(stacks: Sequence[View]) -> list[str]:
-    lines = ["  " + plain(f"{ages['stack']}: {', '.join(_losses(ages))}") for ages in stacks]
+def _loss_lines(stacks: Sequence[View], problems: Sequence[View]) -> list[str]:
+    """A line for each stack, and another for a missed backup that none of the `problems` quotes."""
+    quoted = {(problem["name"], problem.get("error")) for problem in problems}
+    lines = []
+    for ages in stacks:
+        lines.append("  " + plain(f"{ages['stack']}: {', '.join(_losses(ages))}"))
+        if (miss := ages.get("miss")) and (ages["stack"], miss) not in quoted:
+            lines.append("    " + plain(f"Last frequent backup: {miss}"))
     return ["", "A dead host would lose:", *lines] if lines else []
 
 

@@ -19,7 +19,7 @@ BLOCKED_S = 60.0
 """How long a backup waits for its database, or for a job that uses its files. Other stacks wait for its node."""
 
 REFREEZE_S = 3 * 3600.0
-"""How long backups leave the files out after a freeze was too long. Each new attempt uploads a draft in vain."""
+"""How long backups save only their dumps after a freeze was too long. Each new attempt uploads a draft in vain."""
 
 BRIEF_S = 300.0
 """A backup that has run for longer is not expected to end soon."""
@@ -55,11 +55,16 @@ def why_blocked(files: StoredTransfer, now_s: float) -> str:
 
 
 def why_without_files(plan: StackVolumesPlan, earlier: Iterable[StoredTransfer], now_s: float) -> str:
-    """Why a frequent backup leaves the planned files out, or "". `earlier` are the transfers of the stack's files."""
+    """Why a frequent backup leaves the planned files out, or "". `earlier` are the transfers of the stack's files.
+
+    A stack without a dump tries each freeze, because it would save nothing at all in a pause.
+    """
     files = [item for item in plan.items if not item.is_dump]
     # Even if no writer runs now, the stop would hold back a service or job that starts meanwhile.
     writers = [f"any writer of {item.volume}" for item in files if item.is_stopped]
-    return why_stopping(writers) or _why_not_frozen(earlier, [item.volume for item in files if item.is_frozen], now_s)
+    if writers or not any(item.is_dump for item in plan.items):
+        return why_stopping(writers)
+    return _why_not_frozen(earlier, [item.volume for item in files if item.is_frozen], now_s)
 
 
 def _why_not_frozen(earlier: Iterable[StoredTransfer], frozen: Collection[str], now_s: float) -> str:

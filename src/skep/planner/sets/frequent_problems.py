@@ -1,4 +1,4 @@
-"""Derives the problem of a stack whose frequent backups save nothing, or leave its files out."""
+"""Explains frequent backups that save nothing, or leave the files out: the last miss, and the problem of many."""
 
 from dataclasses import replace
 
@@ -59,6 +59,17 @@ def frequent_problems(record: StackTransferRecord, covered: CoveredStack, now_s:
         advice="Until the cause is fixed, only the scheduled backup saves the files.",
     )
     return [left_out]
+
+
+def last_miss(record: StackTransferRecord) -> str:
+    """Why the last frequent backup has saved nothing, or only dumps. Empty if any backup has made up for that."""
+    last = _last_attempt(record)
+    if not (last and record.frequent_since_s):
+        return ""
+    since = record.transfers[: record.transfers.index(last) + 1]
+    if any(backup.kind is StackTransferKind.BACKUP and backup.is_complete for backup in since):
+        return ""
+    return last.warning if last.state is TransferState.SUCCEEDED else last.error or last.message
 
 
 def _last_attempt(record: StackTransferRecord) -> StackTransfer | None:

@@ -592,6 +592,8 @@ export interface LongFreeze {
   sizeBytes: number;
   fileCount: number;
   copiedBytes: number;
+  folderCount: number;
+  copiedCount: number;
 }
 
 export interface MaintainBody {
@@ -1331,6 +1333,7 @@ export interface StackBackupAges {
   dump: BackupAge | null;
   files: BackupAge | null;
   unsaved: Array<string>;
+  miss: string;
 }
 
 export interface StackBackupBody {
@@ -1431,6 +1434,8 @@ export interface StackPartView {
   recipe: string;
   contents: Contents | null;
   image: string;
+  setId: string;
+  setSeconds: number;
 }
 
 export interface StackPlanBody {

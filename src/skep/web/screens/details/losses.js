@@ -42,13 +42,14 @@ export function stackLosses(name, stacks = []) {
 }
 
 /** @param {StackBackupAges} ages */
-function losses({ unsaved, dump, files }) {
+function losses({ unsaved, dump, files, miss }) {
   const parts = [
     ...unsaved.map((volume) => h("b", null, `all of ${volume} (no backup)`)),
     dump && writesSince(dump, "database writes"),
     files && writesSince(files, "files"),
   ];
-  return parts.filter(Boolean).map((part, index) => [index > 0 && ", ", part]);
+  const listed = parts.filter(Boolean).map((part, index) => [index > 0 && ", ", part]);
+  return miss ? [...listed, `. Last frequent backup: ${miss}`] : listed;
 }
 
 /** @param {BackupAge} backup @param {string} data */
