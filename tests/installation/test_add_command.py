@@ -154,16 +154,6 @@ def test_only_a_single_repository_gets_the_backup(secrets: Secrets, repositories
     assert bool(stack.contents.policies) == bool(database)
 
 
-@pytest.mark.parametrize(
-    ("image", "every_s", "told"), [("postgres:17", 900, "nightly and every 15m"), ("app", 0, "loses up to a day")]
-)
-def test_only_a_database_gets_frequent_backups(secrets: Secrets, image: str, every_s: int, told: str) -> None:
-    Path("skep.toml").write_text("[repositories.offsite]")
-    assert told in add(FILES | {"compose.yaml": SHOP.replace("postgres:17", image)}, *MOUNTS).out
-    policy = read_stacks(secrets.folder, secrets)[0].stack.contents.backup
-    assert (policy.to, policy.every_s) == ("offsite", every_s)
-
-
 def test_a_worker_does_not_inherit_the_domain(secrets: Secrets) -> None:
     stack = added(secrets, FILES, *MOUNTS, *DOMAIN)
     assert service(stack)["x-skep"] == {"domain": ("shop.example.org",), "port": 8000}

@@ -10,7 +10,7 @@ from skep.cli.interview import flag_answers, interview
 from skep.cli.output import print_data, say, tell
 from skep.installation.copies import update_command
 from skep.installation.folder import Folder, display_path
-from skep.installation.projects.addition import BACKUP_INTERVAL, Addition, plan_addition
+from skep.installation.projects.addition import Addition, plan_addition
 from skep.installation.projects.disk import open_project
 from skep.installation.projects.draft import STACK_FILE
 from skep.installation.projects.existing import Existing, read_existing
@@ -139,8 +139,9 @@ def _backup_line(addition: Addition) -> str:
     if policy.every_s:
         cost = 'For the cost, see "Back up every few minutes" in docs/data.md'
         return f"Backups run nightly and every {duration_text(policy.every_s)}. {cost}."
-    frequent = f"`backup: {{to: {policy.to}, every: {BACKUP_INTERVAL}}}`"
-    return f"Backups run nightly, so a dead host loses up to a day of data. For more of them, write {frequent}."
+    nightly = "Backups run nightly, so a dead host loses up to a day of data"
+    first = f"give {', '.join(addition.undumped)} a dump, and " if addition.undumped else ""
+    return f'{nightly}. For more of them, {first}see "Back up every few minutes" in docs/data.md.'
 
 
 def _print_remarks(texts: Sequence[str], stack: Stack, warnings: Sequence[Fault]) -> None:

@@ -7,6 +7,8 @@ from pathlib import Path
 
 from skep.installation.copies import NO_VERSION, version_of
 from skep.installation.hidden_code import with_hidden_code_warnings
+from skep.installation.projects.containers import find_containers
+from skep.installation.projects.database_signs import server_folder
 from skep.installation.projects.decisions import Decisions, decide, take_decisions
 from skep.installation.projects.differences import gap_warnings, stack_warnings
 from skep.installation.projects.draft import Draft, Previous
@@ -16,13 +18,18 @@ from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.trial import read_draft
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
+from skep.model.stack import StackContents
+from skep.planner.backups.members import members_of
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.host import absolute
 from skep.specs.compose.reader import Stack
 from skep.specs.compose.shapes import EXTENSION
+from skep.specs.stack_service import workload_of
 
-BACKUP_INTERVAL = "15m"
+DUMP_INTERVAL = "15m"
+FILES_INTERVAL = "1h"
+"""The `every` of a stack with a dump, and of one with only files. A backup of changed files freezes their writers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +44,14 @@ class Destination:
 
 @dataclass(frozen=True, slots=True)
 class Addition:
-    """A finished draft, and the stack that an install will read from it."""
+    """A finished draft, and the stack that an install will read from it.
+
+    undumped: the services that are database servers, and have no dump.
+    """
 
     draft: Draft
     stack: Stack
+    undumped: tuple[str, ...]
 
 
 def plan_addition(files: ProjectFiles, destination: Destination, answers: Answers) -> Addition | list[Question]:
@@ -52,12 +63,12 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     if route := decisions.route:
         draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
     if len(destination.repositories) == 1:
-        _add_backup(draft, destination)
+        _add_backup(draft, decisions, destination)
     # A fresh draft hides only the code that was dropped on purpose.
     stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
     draft.warnings += (*stack_warnings(draft, stack, decisions), *gap_warnings(stack))
-    return Addition(draft, stack)
+    return Addition(draft, stack, _undumped_servers(decisions, stack.contents))
 
 
 def make_draft(decisions: Decisions, destination: Destination, previous: Previous) -> Draft:
@@ -107,16 +118,33 @@ def _is_relative(location: str) -> bool:
     return bool(location) and is_path(location) and not location.startswith(("/", "~"))
 
 
-def _add_backup(draft: Draft, destination: Destination) -> None:
-    """Back the stack up to the only repository, with a dump of each database that needs no other change for it.
-
-    Only a stack with a dump gets frequent backups. They stop nothing, so they may be unable to save files.
-    """
+def _add_backup(draft: Draft, decisions: Decisions, destination: Destination) -> None:
+    """Back the stack up to the only repository, with a dump of each database that needs no other change for it."""
     [repository] = destination.repositories
     draft.own_section(EXTENSION)["backup"] = repository
     for service in read_draft(draft, destination.defaults).contents.services:
         if not service.options.dump_of and (database := database_to_advise(service.body)):
             name = str(service.body["Name"]).removeprefix(f"{draft.name}_")
             draft.own_section("services", name, EXTENSION)["database"] = database
-    if any(service.options.database for service in read_draft(draft, destination.defaults).contents.services):
-        draft.own_section(EXTENSION)["backup"] = {"to": repository, "every": BACKUP_INTERVAL}
+    if every := _backup_interval(draft.name, decisions, read_draft(draft, destination.defaults).contents):
+        draft.own_section(EXTENSION)["backup"] = {"to": repository, "every": every}
+
+
+def _backup_interval(stack: str, decisions: Decisions, contents: StackContents) -> str:
+    """The `every` of a new stack, or "" if its frequent backups would have nothing to save, or would often miss.
+
+    They stop nothing, and freeze for 2 s at most. A database server's busy files soon outgrow that.
+    """
+    if any(service.options.database for service in contents.services):
+        return DUMP_INTERVAL
+    workloads = [workload_of(service, stack, "", "never") for service in contents.services]
+    members = members_of(stack, contents.backup, workloads, {}).members
+    needs_stop = any(member.while_ == "stopped" for member in members)
+    return "" if not members or needs_stop or _undumped_servers(decisions, contents) else FILES_INTERVAL
+
+
+def _undumped_servers(decisions: Decisions, contents: StackContents) -> tuple[str, ...]:
+    """The services that run a database server without a dump. A cache is none, nor is a client such as `psql`."""
+    containers = find_containers(decisions.project, decisions.answers)
+    dumped = {service.name for service in contents.services if service.options.is_dumped}
+    return tuple(name for name, container in containers.items() if server_folder(container) and name not in dumped)
