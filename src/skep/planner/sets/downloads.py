@@ -2,12 +2,12 @@
 
 import posixpath
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.builds import is_build, readable
-from skep.model.databases import server_of
+from skep.model.databases import KNOWN_RECIPES, SERVERS, server_of
 from skep.model.downloads import Download, DownloadRequest
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
@@ -17,7 +17,6 @@ from skep.planner.backups.members import CoveredStack, unsuited
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.backups.restic_requests import path_of
 from skep.planner.sets import choice
-from skep.planner.sets.recipes import BY_HAND
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +146,7 @@ def _dump(request: DownloadRequest, stack: CoveredStack, backup: BackupSet) -> S
     download = Download(f"the dump of {service}", backup.id, backup.time_s)
     spec = stack.services.get(request.service)
     image = backup.images.get(service) or (spec.image if spec else "")
-    if part.recipe in BY_HAND and image:
+    if part.recipe in KNOWN_RECIPES and image:
         download = with_load(download, part.recipe, image, f"{service}-{backup.id[:ID_SHOWN]}", spec)
     elif not part.recipe:
         download = replace(download, notes=(_own_load(spec),))
@@ -167,28 +166,16 @@ def with_load(download: Download, recipe: str, image: str, container: str, spec:
     That has no network, so its password guards nothing, and jobs in the database reach no live system. The load waits
     for TCP, on which the image's temporary first server does not listen.
     """
-    variables: Sequence[str]
-    if server_of(recipe) == "postgres":
-        # Grants of roles name the first superuser, so the copy must have the same one.
-        user = dict(spec.env if spec else ()).get("POSTGRES_USER") or "postgres"
-        variables = (f"POSTGRES_USER={user}", "POSTGRES_DB=postgres", "POSTGRES_PASSWORD=copy")
-        is_ready = "pg_isready -h 127.0.0.1"
-        load = f"{BY_HAND[recipe]} -q -o /dev/null"
-        client = ["psql", "-U", user, "postgres"]
-        notes = [f"the load reports that role {user} exists already, which does no harm"]
-    else:
-        variables = ("MARIADB_ROOT_PASSWORD=copy",)
-        is_ready = "mariadb-admin -h 127.0.0.1 -pcopy ping"
-        load = f"{BY_HAND[recipe]}copy"
-        client = ["mariadb", "-p"]
-        notes = ["grants on tables fail at first, and succeed at the end. root gets its password of the backup's time"]
+    copy = SERVERS[server_of(recipe)].local_copy(dict(spec.env if spec else ()))
+    load = KNOWN_RECIPES[recipe].by_hand + copy.load_suffix
+    notes = list(copy.notes)
     if is_build(image):
         notes.append(f"no registry has {readable(image)}. Build it here, and put its name in place of IMAGE")
         image = "IMAGE"
-    options = [word for variable in variables for word in ("-e", variable)]
+    options = [word for variable in copy.variables for word in ("-e", variable)]
     start = shlex.join(["docker", "run", "-d", "--name", container, "--network", "none", *options, image])
-    script = f"cd /tmp && cat >DUMP && until {is_ready} >/dev/null 2>&1; do sleep 1; done && {load}"
+    script = f"cd /tmp && cat >DUMP && until {copy.is_ready} >/dev/null 2>&1; do sleep 1; done && {load}"
     quoted = script.replace("$", r"\$").replace('"', r"\"")  # double quotes keep its single ones readable
     commands = (start, f'docker exec -i {container} sh -c "{quoted}"')
-    shell = shlex.join(["docker", "exec", "-it", container, *client])
+    shell = shlex.join(["docker", "exec", "-it", container, *copy.client])
     return replace(download, load=commands, shell=shell, notes=tuple(notes))
