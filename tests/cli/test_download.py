@@ -2,16 +2,18 @@
 
 import io
 import os
+import sqlite3
 import tarfile
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass, field
+from contextlib import closing
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 
 from skep.controller.sets.downloads import Deliver
 from skep.model.downloads import Download, DownloadRequest, Inventory
-from skep.model.errors import DisconnectedError, RejectedError
+from skep.model.errors import DisconnectedError, NotFoundError, RejectedError
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Result, run_skep
@@ -28,6 +30,8 @@ class Laptop:
     inventory: Inventory = field(default=Inventory(size=4))
     error: Exception | None = None
     meanwhile: Callable[[], object] = str
+    journals: dict[str, bytes] = field(default_factory=dict)
+    """The content by path."""
     requests: list[DownloadRequest] = field(default_factory=list)
 
     @property
@@ -43,12 +47,28 @@ class Laptop:
         self.content = buffer.getvalue()
         self.inventory = Inventory(True, sum(member_of(entry).size for entry in entries), len(entries))
 
+    def offer_database(self, mode: str) -> None:
+        """Offer /data/app.db as after a crash: with 228 committed rows, in the middle of a change to all of them."""
+        file = self.folder.with_name("app.db")
+        with closing(sqlite3.connect(file, isolation_level=None)) as database:
+            database.executescript(f"PRAGMA journal_mode = {mode}; PRAGMA cache_size = 1; CREATE TABLE rows (text)")
+            database.execute("INSERT INTO rows VALUES " + ", ".join(["(zeroblob(999))"] * 228))
+            database.executescript("BEGIN; UPDATE rows SET text = randomblob(999)")
+            suffix = "-wal" if mode == "wal" else "-journal"
+            self.content = file.read_bytes()
+            self.journals = {f"/data/app.db{suffix}": Path(f"{file}{suffix}").read_bytes()}
+        self.inventory = Inventory(size=len(self.content), journals=(suffix,))
+
     async def run(self, request: DownloadRequest, deliver: Deliver) -> None:
         async def content() -> AsyncIterator[bytes]:
-            yield self.content
+            yield journal or self.content
 
         self.requests.append(request)
-        await deliver(Download("the data", "c3a7c4ce", 1e9, self.inventory), content())
+        journal = self.journals.get(request.path)
+        if request.path.endswith("-wal") and not journal:
+            raise NotFoundError("the backup is gone")
+        inventory = Inventory(size=len(journal), journals=()) if journal else self.inventory
+        await deliver(Download("the data", "c3a7c4ce", 1e9, inventory), content())
         self.meanwhile()
         if self.error:
             raise self.error
@@ -91,6 +111,57 @@ def test_a_file_is_saved_for_its_owner_alone(laptop: Laptop) -> None:
     assert (laptop.target.read_bytes(), laptop.target.stat().st_mode & 0o777) == (b"data", 0o600)
     [request] = laptop.requests
     assert request == DownloadRequest("shop", "web", request.who, "/up/a:b", "other", set_id="c3a7c4ce")
+
+
+@pytest.mark.parametrize(("mode", "suffix"), [("wal", "-wal"), ("delete", "-journal")])
+def test_an_sqlite_file_brings_its_journal_from_the_same_backup(laptop: Laptop, mode: str, suffix: str) -> None:
+    laptop.offer_database(mode)
+    result = laptop.download("web:/data/app.db/", "--at", "2d")
+    assert (result.code, f"target{suffix}." in result.out) == (0, True)
+    modes = {path.name: path.stat().st_mode & 0o777 for path in laptop.folder.iterdir()}
+    assert modes == {"target": 0o600, f"target{suffix}": 0o600}
+    assert (laptop.requests[1].set_id, laptop.requests[1].at_s) == ("c3a7c4ce", 0)
+    with closing(sqlite3.connect(laptop.target)) as database:
+        assert database.execute("SELECT count(*) FROM rows WHERE text = zeroblob(999)").fetchone() == (228,)
+
+
+def test_an_sqlite_file_whose_journal_fails_is_no_download(laptop: Laptop) -> None:
+    laptop.offer_database("wal")
+    laptop.journals.clear()
+    assert laptop.download("web:/data/app.db").code == 1
+    assert not [*laptop.folder.iterdir()]
+
+
+def test_a_journal_does_not_stay_if_its_target_appears_meanwhile(laptop: Laptop) -> None:
+    laptop.offer_database("wal")
+    laptop.meanwhile = lambda: laptop.target.write_text("mine")
+    assert laptop.download("web:/data/app.db").code == 1
+    assert [path.read_bytes() for path in laptop.folder.iterdir()] == [b"mine"]
+
+
+@pytest.mark.parametrize("journals", [("-wal",), ()])
+@pytest.mark.parametrize("stale", ["target-wal", "target-journal", "target-shm"])
+def test_an_sqlite_file_is_not_saved_beside_an_old_journal(
+    laptop: Laptop, stale: str, journals: tuple[str, ...]
+) -> None:
+    (laptop.folder / stale).write_text("mine")
+    assert laptop.download("web:/data/notes").code == 0
+    laptop.target.unlink()
+    laptop.offer_database("wal")
+    laptop.inventory = replace(laptop.inventory, journals=journals)
+    result = laptop.download("web:/data/app.db")
+    assert (result.code, stale in result.err) == (1, True)
+    assert [path.read_bytes() for path in laptop.folder.iterdir()] == [b"mine"]
+
+
+@pytest.mark.parametrize(("journals", "warns"), [(None, True), ((), False)])
+def test_an_sqlite_file_from_an_older_server_gets_a_warning(
+    laptop: Laptop, journals: tuple[str, ...] | None, warns: bool
+) -> None:
+    laptop.offer_database("wal")
+    laptop.inventory = replace(laptop.inventory, journals=journals)
+    result = laptop.download("web:/data/app.db")
+    assert (result.code, "may lack rows" in result.err) == (0, warns)
 
 
 @pytest.mark.parametrize("source", ["", "web:", "web:up", "/up", "web:/\udcff"])

@@ -7,16 +7,17 @@ filters are missing before Python 3.11.4.
 import os
 import shutil
 import tarfile
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import dropwhile
 from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import IO
 
 from skep.cli.errors import CommandError
-from skep.model.downloads import Inventory
+from skep.model.downloads import JOURNAL_SUFFIXES, Inventory
 from skep.model.sizes import size_text
+from skep.specs.compose.paths import SQLITE
 
 CHUNK_BYTES = 64 * 1024
 
@@ -26,21 +27,63 @@ PARTIAL_PREFIX = "skep-partial-"
 
 @contextmanager
 def staged(target: Path) -> Iterator[Path]:
-    """Yield the path at which to write. It becomes `target` if the block succeeds, and is removed otherwise."""
-    taken = CommandError(f"{target} exists, and a download overwrites nothing. Name a new file or folder")
+    """Yield the path at which to write. It becomes `target` if the block succeeds, and is removed otherwise.
+
+    The journals that the block writes beside that path come along.
+    """
     if os.path.lexists(target):
-        raise taken
+        raise _taken(target)
     with TemporaryDirectory(prefix=PARTIAL_PREFIX, dir=target.parent) as folder:
         partial = Path(folder, "data")
         yield partial
-        try:  # a rename alone would replace a file that has appeared meanwhile
-            if partial.is_dir():
-                target.mkdir(0o700)
-            else:
-                target.touch(0o600, exist_ok=False)
-        except FileExistsError:
-            raise taken from None
-        partial.replace(target)
+        suffixes = [suffix for suffix in JOURNAL_SUFFIXES if beside(partial, suffix).exists()]
+        if suffixes or is_sqlite(partial):
+            _refuse_stale_journals(target)
+        # The file comes last, so that even after a crash it is never there without its journals.
+        _publish({beside(partial, suffix): beside(target, suffix) for suffix in (*suffixes, "")})
+
+
+def beside(path: Path, suffix: str) -> Path:
+    """The path with a suffix after its whole name, as in `app.db-wal`."""
+    return path.with_name(path.name + suffix)
+
+
+def is_sqlite(path: Path) -> bool:
+    """Whether the path is a file with SQLite's header."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return file.read(len(SQLITE)) == SQLITE
+
+
+def _refuse_stale_journals(target: Path) -> None:
+    """SQLite would apply the journal of an earlier file of this name, and so damage the new one."""
+    paths = (beside(target, suffix) for suffix in (*JOURNAL_SUFFIXES, "-shm"))
+    if stale := [str(path) for path in paths if os.path.lexists(path)]:
+        raise CommandError(
+            f"SQLite would take the existing {' and '.join(stale)} for a part of {target}. Choose another name\n"
+            "Nothing was saved."
+        )
+
+
+def _publish(targets: Mapping[Path, Path]) -> None:
+    """Move each path to its target, in order. If one fails, the earlier ones are removed."""
+    with ExitStack() as undo:
+        for partial, target in targets.items():
+            try:  # a rename alone would replace a file that has appeared meanwhile
+                if partial.is_dir():
+                    target.mkdir(0o700)
+                else:
+                    target.touch(0o600, exist_ok=False)
+                    undo.callback(target.unlink)
+            except FileExistsError:
+                raise _taken(target) from None
+            partial.replace(target)
+        undo.pop_all()
+
+
+def _taken(target: Path) -> CommandError:
+    return CommandError(f"{target} exists, and a download overwrites nothing. Name a new file or folder")
 
 
 def write(content: IO[bytes], inventory: Inventory, path: Path) -> list[str]:

@@ -2,6 +2,10 @@
 
 from dataclasses import dataclass
 
+JOURNAL_SUFFIXES = ("-wal", "-journal")
+"""After the name of an SQLite file, these name its journals. A `-wal` has the newest rows, and a `-journal` undoes an
+unfinished transaction. SQLite builds a `-shm` anew."""
+
 
 @dataclass(frozen=True, slots=True)
 class DownloadRequest:
@@ -26,12 +30,15 @@ class Inventory:
     size: the bytes of all files.
     entries: the number of files, folders and links below a folder.
     specials: the relative paths of a folder's first sockets, pipes and devices. They are no part of the download.
+    journals: the suffixes of a file's journals that are not empty. The client gets each with a download of its own.
+        None if the server has not looked for them, as up to 0.7.0.
     """
 
     folder: bool = False
     size: int = 0
     entries: int = 0
     specials: tuple[str, ...] = ()
+    journals: tuple[str, ...] | None = None
 
 
 @dataclass(frozen=True, slots=True)

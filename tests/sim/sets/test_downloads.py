@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skep.controller.sets.downloads import DOWNLOADS_MAX
-from skep.model.downloads import Download, DownloadRequest
+from skep.model.downloads import Download, DownloadRequest, Inventory
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.exec import STDOUT, ExecRequest, ExecResult
 from tests.fakes.engine import FakeEngine
@@ -17,15 +17,20 @@ from tests.sim.sets.application import BACKUP, Application, with_application
 
 
 class Restic(EchoProcess):
-    """Each path is a file whose content is that path. The names `missing`, `fails` and `hangs` do as they say."""
+    """Each path is a file whose content is that path. The names `missing`, `fails` and `hangs` do as they say.
+
+    Only `app.db` has journals, and its `-journal` is empty.
+    """
 
     def __init__(self, request: ExecRequest) -> None:
         super().__init__(request)
-        path = request.command[-1]
         is_dump = "dump" in request.command
+        path = request.command[-1 if is_dump else request.command.index("--recursive") + 2]
         self._fault = path.rpartition("/")[2] if is_dump else ""
         entry = {} if path.endswith("missing") else {"path": path, "type": "file", "size": len(path)}
-        output = (path if is_dump else json.dumps(entry) + "\n").encode()
+        sizes = {f"{path}-wal": 9, f"{path}-journal": 0} if path.endswith("app.db") else {}
+        journals = [{"path": name, "type": "file", "size": sizes[name]} for name in request.command if name in sizes]
+        output = (path if is_dump else "".join(json.dumps(line) + "\n" for line in (entry, *journals))).encode()
         self._pieces = iter([(STDOUT, output[:2]), (STDOUT, output[2:])])
 
     async def read(self) -> tuple[int, bytes] | None:
@@ -90,6 +95,16 @@ async def test_a_path_is_read_from_the_innermost_mount(app: Application) -> None
     started, _ = await download(app, "web:/up")
     assert started.notes == ("/up/inner is another mount, so this download lacks its files",)
     assert not jobs(app)
+
+
+@with_application
+async def test_a_file_names_its_journals_that_are_not_empty(app: Application) -> None:
+    await app.open()
+    await app.do(BACKUP)
+    started, content = await download(app, "web:/up/app.db")
+    assert started.inventory == Inventory(size=len(content), journals=("-wal",))
+    assert "a part of this database is in /up/app.db-wal" in started.notes[0]
+    assert (await download(app, "web:/up/logo.png"))[0].inventory.journals == ()
 
 
 @with_application

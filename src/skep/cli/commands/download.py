@@ -2,6 +2,7 @@
 
 import io
 import json
+import posixpath
 import shlex
 import signal
 from collections.abc import Iterator, Mapping
@@ -25,6 +26,11 @@ from skep.model.sizes import size_text
 SILENCE_S = 90.0
 """The longest silence of the server, which sends several heartbeats in this time."""
 
+_UNKNOWN_JOURNALS = (
+    "this SQLite file may lack rows, because the server is too old to look for its -wal or -journal. "
+    "Download its folder instead"
+)
+
 
 def download(
     client: Client, name: str, source: str, target: str, at: Mapping[str, object] | None, repository: str
@@ -35,7 +41,9 @@ def download(
     path in the service's containers. The stack runs on, and may have been removed.
 
     TARGET must not exist. It appears only when it is complete, and only you can read it. Links that lead out of a
-    folder are named, and left out.
+    folder are named, and left out. An SQLite file brings its journal along, as TARGET-wal or TARGET-journal.
+
+    A download has no owners. To put it back into a service, follow docs/load.md.
 
     \b
     Examples:
@@ -47,16 +55,22 @@ def download(
         raise CommandError("TARGET must name a new file or folder. In a pipe, a download that breaks off looks whole")
     when = {"setId" if field == "snapshot" else field: value for field, value in (at or {}).items()}
     start = {**_source_fields(source), **when, "repository": repository}
-    messages = session_messages(client, stack_path(name, "download"), start, SILENCE_S)
     try:
-        with _exit_on_signals(), download_target.staged(Path(target)) as partial, closing(messages):
-            started, warnings = _receive(_Stream(messages), partial)
+        with _exit_on_signals(), download_target.staged(Path(target)) as partial:
+            started, warnings = _receive(client, name, start, partial)
+            if started.inventory.journals is None and download_target.is_sqlite(partial) and ":" in source:
+                warnings.append(_UNKNOWN_JOURNALS)
+            journals = started.inventory.journals or ()
+            for suffix in journals:
+                request = _journal_request(source, suffix, started, repository)
+                _receive(client, name, request, download_target.beside(partial, suffix))
     except OSError as error:
         raise CommandError(f"cannot write {target}: {error.strerror}") from error
     if would_be_added(Path(target)):
         warnings.append(f"move {target} out of its git repository, or a commit may publish your data")
     tell(*(plain(f"Warning: {warning}") for warning in warnings))
-    say(plain(f"Saved {started.title} as {target}."))
+    names = " and ".join([target, *(str(download_target.beside(Path(target), suffix)) for suffix in journals)])
+    say(plain(f"Saved {started.title} as {names}."))
     if started.load:
         _show_load(started, Path(target))
     say(*(plain(f"Note: {note}") for note in started.notes))
@@ -73,15 +87,24 @@ def _source_fields(source: str) -> dict[str, str]:
     return {"service": service, "path": path}
 
 
-def _receive(stream: "_Stream", path: Path) -> tuple[Download, list[str]]:
-    """Write the download to the path. Returns its description, and the warnings."""
-    started = stream.start()
-    backup = f"backup {short_id(started.backup)} of {moment(started.taken)}"
-    tell(f"Downloading {size_text(started.inventory.size)} from {backup}.")
-    try:
-        return started, download_target.write(io.BufferedReader(stream), started.inventory, path)
-    except CommandError as error:
-        raise CommandError(f"{error}\nNothing was saved.") from error
+def _journal_request(source: str, suffix: str, file: Download, repository: str) -> dict[str, str]:
+    """The start message for a journal. It names the file's backup, because a newer one may have appeared meanwhile."""
+    fields = _source_fields(source)
+    path = posixpath.normpath(fields["path"]) + suffix
+    return {**fields, "path": path, "setId": file.backup, "repository": repository}
+
+
+def _receive(client: Client, stack: str, start: Mapping[str, object], path: Path) -> tuple[Download, list[str]]:
+    """Request one download, and write it to the path. Returns its description, and the warnings."""
+    with closing(session_messages(client, stack_path(stack, "download"), start, SILENCE_S)) as messages:
+        stream = _Stream(messages)
+        started = stream.start()
+        backup = f"backup {short_id(started.backup)} of {moment(started.taken)}"
+        tell(f"Downloading {size_text(started.inventory.size)} from {backup}.")
+        try:
+            return started, download_target.write(io.BufferedReader(stream), started.inventory, path)
+        except CommandError as error:
+            raise CommandError(f"{error}\nNothing was saved.") from error
 
 
 def _show_load(started: Download, target: Path) -> None:

@@ -15,7 +15,7 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.snapshot_reader import SnapshotReader
 from skep.controller.sets.sweeps import ScratchSweeper
-from skep.model.downloads import Download, DownloadRequest
+from skep.model.downloads import Download, DownloadRequest, Inventory
 from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
@@ -86,7 +86,7 @@ class Downloads:
             data = f"files of service {request.service}" if request.path else download.title
             self.events.report(Key(Kind.STACK, stack.name), STARTED, f"{request.who} downloads {data} from {backup}")
             await self.events.flush()
-            notes = (*self._newer_elsewhere(request, download), *download.notes)
+            notes = (*self._newer_elsewhere(request, download), *_journal_notes(request, inventory), *download.notes)
             async with aclosing(reader.content(source.snapshot, source.path, inventory)) as content:
                 await deliver(replace(download, inventory=inventory, notes=notes), content)
 
@@ -149,3 +149,11 @@ class Downloads:
                             return part.task.container_id
                     await self.clock.sleep(POLL_S)
         raise UnavailableError(f"restic did not start on {node.name} within {PROBE_S:g} s")
+
+
+def _journal_notes(request: DownloadRequest, inventory: Inventory) -> list[str]:
+    """A note for each journal of an SQLite file. It also warns a client of 0.7.0, which saves only the file."""
+    return [
+        f"a part of this database is in {request.path}{suffix}. Open or move the file only with its {suffix} beside it"
+        for suffix in inventory.journals or ()
+    ]

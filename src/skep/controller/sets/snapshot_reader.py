@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from skep.model.downloads import Inventory
+from skep.model.downloads import JOURNAL_SUFFIXES, Inventory
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.exec import STDOUT, ExecRequest, ExecResult
 from skep.model.logs import LogLine
@@ -65,27 +65,35 @@ class SnapshotReader:
         size = 0
         count = 0
         specials: list[str] = []
-        async with aclosing(self._entries(snapshot, path)) as entries:
+        suffix_by_path = {path + suffix: suffix for suffix in JOURNAL_SUFFIXES}
+        journals: list[str] = []
+        async with aclosing(self._entries(snapshot, path, *suffix_by_path)) as entries:
             async for entry in entries:
+                if entry.path in suffix_by_path and entry.type == "file" and entry.size:
+                    journals.append(suffix_by_path[entry.path])
+                if entry.path != path and not entry.path.startswith(f"{path}/"):
+                    continue
                 size += entry.size if entry.type == "file" else 0
                 if entry.path == path:
                     kind = entry.type
                 elif entry.type in _SENT_TYPES:
                     count += 1
-                elif entry.type and len(specials) < SPECIALS_MAX:
+                elif len(specials) < SPECIALS_MAX:
                     specials.append(entry.path.removeprefix(f"{path}/"))
         if kind not in ("", "file", "dir"):
             raise RefusedError(f"the backup has a {kind} at this path. Name a file or a folder")
-        return Inventory(kind == "dir", size, count, tuple(specials)) if kind else None
+        if kind == "dir":
+            return Inventory(True, size, count, tuple(specials), journals=())
+        return Inventory(size=size, journals=tuple(journals)) if kind else None
 
     def content(self, snapshot: str, path: str, inventory: Inventory) -> AsyncGenerator[bytes]:
         """The bytes of a file, or a tar archive of a folder's content. It is complete only if no error follows."""
         place = (f"{snapshot}:{path}", "/") if inventory.folder else (snapshot, path)
         return self._output("dump", "--no-lock", *place)
 
-    async def _entries(self, snapshot: str, path: str) -> AsyncGenerator[_Entry]:
+    async def _entries(self, snapshot: str, *paths: str) -> AsyncGenerator[_Entry]:
         rest = b""
-        async with aclosing(self._output("ls", "--no-lock", "--recursive", snapshot, path)) as output:
+        async with aclosing(self._output("ls", "--no-lock", "--recursive", snapshot, *paths)) as output:
             async for data in output:
                 lines, _, rest = (rest + data).rpartition(b"\n")
                 for entry in _ENTRIES.decode_lines(lines):
