@@ -66,7 +66,7 @@ def _passed_over(request: DownloadRequest, listing: Listing, chosen: BackupSet) 
             yield f"{_name(other)} is newer, and is skipped because {why}"
             break
     if listing.unread:
-        yield f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist"
+        yield f"{listing.unread_text}, so a newer backup may exist"
 
 
 def _name(backup: BackupSet) -> str:
