@@ -3,8 +3,8 @@
 restic exits with 1 for many causes, and its JSON has only a message for them. No other module knows their wording.
 
 A *refusal* is a download or listing that the storage has denied or broken off. `restic check` calls the repository
-damaged after one, with the same exit code and the same fields as for real damage: a refused index sets
-`suggest_repair_index`, and a cut download is among the `broken_packs`. Only restic's line about the request tells.
+damaged after one. Its exit code and its summary are the same for a refused pack as for a missing one, and a refused
+index even sets `suggest_repair_index`. Only restic's line about the failed request tells them apart.
 
 An *origin* is the ID of a Swarm or plain Engine. It tells apart clusters of the same name, as after a rebuild.
 """
