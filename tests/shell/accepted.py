@@ -69,11 +69,14 @@ FINDINGS = {
         Accepted("maintenance", "SC2016", shlex.quote(host_control._RUNNER)),
     ],
     "`eval` expands it later.": [Accepted("instance-docker", "SC2016", "ready='[")],
-    "The backticks belong to a sentence, or to MariaDB's names.": [
+    "The backticks belong to a sentence, or to the names of MariaDB and MySQL.": [
         Accepted("install", "SC2016", "'# Written by `skep install`"),
         Accepted("recipe", "SC2016", "' TO `root`@'"),
         Accepted("recipe", "SC2016", "'^(/[*]!50013|"),
         Accepted("recipe", "SC2016", "'^(CREATE DATABASE "),
+        Accepted("recipe", "SC2016", "'^[) (]*(PARTITION "),
+        Accepted("recipe", "SC2016", "'s/^CREATE USER/"),
+        Accepted("recipe", "SC2016", "'1s/.* TO "),
         Accepted("recipe", "SC2016", "'`@`'"),
         Accepted("recipe", "SC2016", "'`mysql`'"),
         Accepted("recipe", "SC2016", "'dump_of, dump and `load`"),

@@ -58,7 +58,7 @@ clean_images = true  # removes unused images when a disk is nearly full
 # url_file = "secrets/alerts.age"
 
 # Backups. `skep init --backup s3:URL` adds the repository. Give each stack file `x-skep: {{backup: offsite}}`,
-# and each database's service `x-skep: {{database: postgres}}` or `mariadb`.
+# and each database's service `x-skep: {{database: postgres}}`, `mariadb` or `mysql`.
 
 # Deploys from git. The managers get this installation's key, and whoever can push to the branch has root on all hosts.
 # [source]

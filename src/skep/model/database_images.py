@@ -29,7 +29,7 @@ _OTHER_DATABASES = re.compile(
 _CACHES = re.compile(r"(redis|redis-stack|valkey|keydb|memcached)(-server)?")
 
 _OFFICIAL_LAYOUT = re.compile(
-    r"(.*/library/)?(postgres|mariadb)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
+    r"(.*/library/)?(postgres|mariadb|mysql)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
 )
 _OWN_LAYOUT = re.compile(r"(^|/)(bitnami[a-z]*/|linuxserver/|timescaledb-ha:)|:.*-bitnami")
 

@@ -11,13 +11,17 @@ from dataclasses import dataclass
 from typing import Literal
 
 from skep.model.database_images import has_official_layout, has_own_layout, server_in
-from skep.model.database_servers import mariadb, postgres
+from skep.model.database_servers import mariadb, mysql, postgres
 from skep.model.database_servers.record import DatabaseServer, Recipe
 
-Database = Literal["", "postgres", "mariadb"]
+Database = Literal["", "postgres", "mariadb", "mysql"]
 """The values of `x-skep.database`. Empty for a service without that key."""
 
-SERVERS: Mapping[Database, DatabaseServer] = {"postgres": postgres.SERVER, "mariadb": mariadb.SERVER}
+SERVERS: Mapping[Database, DatabaseServer] = {
+    "postgres": postgres.SERVER,
+    "mariadb": mariadb.SERVER,
+    "mysql": mysql.SERVER,
+}
 
 KNOWN_RECIPES: Mapping[str, Recipe] = {name: one for server in SERVERS.values() for name, one in server.recipes.items()}
 """The recipes of all servers, by name. A set of a newer skep may name another."""
@@ -109,7 +113,7 @@ def suitable_database(
     `mounts` has the named volume at the path of each mount, or "" for a mount of another kind.
     """
     database = database_named(server_in(image))
-    if not database or SERVERS[database].login_fault(variables):
+    if not database or SERVERS[database].image_fault(image) or SERVERS[database].login_fault(variables):
         return ""
     folder = data_folder(database, image, variables, words, mounts)
     if has_own_layout(image) and not folder.is_certain:

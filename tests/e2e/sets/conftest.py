@@ -10,12 +10,14 @@ import yaml
 
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask, docker
+from tests.e2e.sets.lab import Lab
 from tests.e2e.shop import SETTINGS, create_secret
 from tests.e2e.skep import Skep
 from tests.e2e.specs import changed, document, quickstart
 from tests.e2e.stacks.test_stacks import IMAGE, Stack
 from tests.e2e.world import World
 from tests.engines import postgres, restic
+from tests.engines.host import HostEngine
 
 POSTGRES = "skep/postgres-official:1"
 PASSWORD = "kV9-of-the-database"
@@ -81,3 +83,11 @@ def swarm(make_skep: MakeSkep, tmp_path_factory: pytest.TempPathFactory) -> Iter
         skep.apply(groups)
         create_secret(World(skep).manager(), "backup-password", restic.PASSWORD)
         yield Swarm(skep, World(skep), repository, folder, groups)
+
+
+@pytest.fixture
+def lab(host_engine: HostEngine, tmp_path: Path) -> Iterator[Lab]:
+    tmp_path.chmod(0o777)  # as the helper job of a dump does
+    lab = Lab(host_engine, tmp_path)
+    yield lab
+    host_engine.docker("rm", "--force", "--volumes", *lab.started)

@@ -1,164 +1,28 @@
 """The scripts of `x-skep.database` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
 
 import os
-import re
 import subprocess
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
-from functools import partial
-from pathlib import Path
 
 import pytest
 import yaml
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import KNOWN_RECIPES, SERVERS, Contents, Database
+from skep.model.databases import KNOWN_RECIPES, Contents
 from skep.model.downloads import Download
-from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
-from skep.planner.sets.app_requests import COMMAND_SCRIPT, FOLDER
 from skep.planner.sets.downloads import with_load
 from tests.e2e.sets.conftest import RECIPES as OLD_RECIPES
+from tests.e2e.sets.lab import MARIADB, PG17, PG18, SCHEMAS, TIMESCALE, FailedError, Lab, Server
 from tests.e2e.waiting import eventually
-from tests.engines import mariadb, postgres
-from tests.engines.host import HostEngine
+from tests.engines import mariadb
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
-PG17, PG18, MARIADB = "recipes/postgres:17", "recipes/postgres:18", "recipes/mariadb:11"
-TIMESCALE = "recipes/timescaledb:2-pg17"
-BUILDERS: dict[str, Callable[[HostEngine, str], str]] = {
-    PG17: partial(postgres.build_like_official, major=17),
-    PG18: partial(postgres.build_like_official, major=18),
-    TIMESCALE: postgres.build_with_timescale,
-    MARIADB: mariadb.build_like_official,
-}
-SCHEMAS = OLD_RECIPES.with_name("schemas")
 OLD_HYPERTABLE = OLD_RECIPES.with_name("dumps-0.5.0") / "hypertable.sql"
 OLD_VIEWS = OLD_HYPERTABLE.with_name("views.sql")
 """Dumps by the recipes of 0.5.0. Never regenerate them."""
-
-
-class FailedError(Exception):
-    """A command has failed. The message is its standard error."""
-
-
-@dataclass
-class Server:
-    """A running container. Its commands share the folder of the dump with those of all other servers."""
-
-    lab: "Lab"
-    id: str
-    image: str
-    options: list[str]
-
-    @property
-    def database(self) -> Database:
-        return "mariadb" if self.image == MARIADB else "postgres"
-
-    @property
-    def recipe(self) -> str:
-        return SERVERS[self.database].recipe_for({})
-
-    def run(self, role: AppRole, command: str) -> Done:
-        """Run a command as a job does."""
-        address = self.lab.engine.docker("inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", self.id)
-        own = [f"--env=SKEP_HOST={address}", f"--env=SKEP_COMMAND={command}", f"--volume={self.lab.folder}:{FOLDER}"]
-        script = ["--entrypoint=sh", self.image, "-c", COMMAND_SCRIPT, "skep", role, FOLDER]
-        words = ["docker", "-H", self.lab.engine.endpoint, "run", "--rm", *self.options, *own, *script]
-        done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=600)
-        if done.returncode:
-            raise FailedError(done.stderr)
-        log = [LogLine(0, False, line) for line in done.stdout.splitlines()]
-        return recipes.read_report([*log, *(LogLine(0, True, line) for line in done.stderr.splitlines())], str)
-
-    def dump(self) -> Done:
-        return self.run(AppRole.DUMP, recipes.command_of(AppRole.DUMP, ServiceOptions(), self.recipe))
-
-    def load(self, *, is_foreign: bool = False) -> Done:
-        recipe = "" if is_foreign else self.recipe
-        return self.run(AppRole.LOAD, recipes.command_of(AppRole.LOAD, ServiceOptions(database=self.database), recipe))
-
-    def sh(self, script: str) -> str:
-        """Run a script in the server's container, with the connection of a `verify`."""
-        command = recipes.command_of(AppRole.VERIFY, ServiceOptions(database=self.database, verify=script), "")
-        address = self.lab.engine.docker("inspect", "--format={{.NetworkSettings.Networks.bridge.IPAddress}}", self.id)
-        try:
-            return self.lab.engine.docker("exec", f"--env=SKEP_HOST={address}", self.id, "sh", "-c", command)
-        except subprocess.CalledProcessError as error:
-            raise FailedError(error.stderr) from None
-
-    def sql(self, statements: str) -> str:
-        client = "mariadb -N" if self.image == MARIADB else "psql -qAt -v ON_ERROR_STOP=1"
-        return self.sh(f"{client} <<'END'\n{statements}\nEND")
-
-    def wait(self) -> None:
-        words = ["docker", "-H", self.lab.engine.endpoint, "exec", self.id, *recipes.health_test(self.database)]
-
-        def is_ready() -> bool:
-            if self.lab.engine.docker("inspect", "--format={{.State.Running}}", self.id) != "true":
-                logs = subprocess.run([*words[:3], "logs", self.id], check=True, capture_output=True, text=True)
-                raise FailedError(logs.stderr)
-            return subprocess.run(words, check=False, capture_output=True).returncode == 0
-
-        eventually(is_ready, True)
-
-    def restart(self) -> None:
-        self.lab.engine.docker("restart", "--time=100", self.id)
-        self.wait()
-
-
-@dataclass
-class Lab:
-    """Starts servers, which are removed after the test."""
-
-    engine: HostEngine
-    folder: Path
-    started: list[str] = field(default_factory=list)
-
-    def start(self, image: str, init: str = "", *words: str, **variables: str) -> Server:
-        """`init` is the SQL of an init script, and `words` are the server's options.
-
-        A variable that ends in `_FILE` gets a file with the value.
-        """
-        if not self.engine.docker("images", "--quiet", image):
-            BUILDERS[image](self.engine, image)
-        files = self.folder / f"server{len(self.started)}"
-        files.mkdir()
-        (files / "init.sql").write_text(init)
-        options = [f"--volume={files}:/docker-entrypoint-initdb.d:ro"]
-        for name, value in variables.items():
-            if name.endswith("_FILE"):
-                (files / name).write_text(f"{value}\n")
-            options.append(f"--env={name}={f'/docker-entrypoint-initdb.d/{name}' if name.endswith('_FILE') else value}")
-        self.started.append(self.engine.docker("run", "--detach", *options, image, *words))
-        server = Server(self, self.started[-1], image, options)
-        server.wait()
-        return server
-
-    def statements(self) -> list[str]:
-        """The sorted lines of the dump, without comments and the values that each server or dump makes up."""
-        varying = re.compile(r"--|\\(un)?restrict |.*(`healthcheck`|ROLE postgres WITH)")
-        return sorted(line for line in (self.folder / "dump").read_text().splitlines() if not varying.match(line))
-
-    def put_dump(self, data: bytes) -> None:
-        (self.folder / "dump").write_bytes(data)
-        (self.folder / "size").write_text(str(len(data)))
-
-    def cut_dump(self) -> None:
-        """Drop the second half of the dump's lines, so that only a recipe can notice."""
-        lines = (self.folder / "dump").read_bytes().splitlines(keepends=True)
-        self.put_dump(b"".join(lines[: len(lines) // 2]))
-
-
-@pytest.fixture
-def lab(host_engine: HostEngine, tmp_path: Path) -> Iterator[Lab]:
-    tmp_path.chmod(0o777)  # as the helper job of a dump does
-    lab = Lab(host_engine, tmp_path)
-    yield lab
-    host_engine.docker("rm", "--force", "--volumes", *lab.started)
 
 
 def old_dump(name: str) -> str:

@@ -18,7 +18,7 @@ from tests.specs.compose.reading import read
 A = "@sha256:" + "a" * 64
 B = "@sha256:" + "b" * 64
 PGDATA = "/var/lib/postgresql/data"
-LOGIN = "environment: {POSTGRES_PASSWORD: a, MARIADB_ROOT_PASSWORD: a}"
+LOGIN = "environment: {POSTGRES_PASSWORD: a, MYSQL_ROOT_PASSWORD: a}"
 
 
 def stack(image: str, path: str = PGDATA, policy: str = "offsite", own: str = "{}", more: str = LOGIN) -> StackSpec:
@@ -136,14 +136,15 @@ def test_a_copy_while_running_names_sqlite_and_warns_of_a_server(is_own: bool) -
     where = {"own": f"{{x-skep: {{backup: {policy}}}}}"} if is_own else {"policy": policy}
     assert "such as SQLite" in notes(stack("gitea/gitea", "/data", **where))
     assert "Otherwise the backups of volume st_data may be corrupt" in notes(stack("postgres:17", **where))
-    assert "warning: remove `while: running`" in notes(stack("mysql:8.4", "/var/lib/mysql", **where))
+    assert "warning: remove `while: running`" in notes(stack("mysql:5.7", "/var/lib/mysql", **where))
 
 
 def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:
     assert "`x-skep: {database: postgres}` on service db" in notes(stack("postgres:17"))
     assert "{database: mariadb}" in notes(stack("mariadb:11.8", "/var/lib/mysql"))
+    assert "{database: mysql}" in notes(stack("mysql:8.4", "/var/lib/mysql"))
     assert "move the volume's `backup`" in notes(stack("postgres:17", own="{x-skep: {backup: offsite}}"))
-    assert "database:" not in notes(stack("gitea/gitea", "/data")) + notes(stack("mysql:8.4", "/var/lib/mysql"))
+    assert "database:" not in notes(stack("gitea/gitea", "/data")) + notes(stack("mysql:5.7", "/var/lib/mysql"))
 
 
 @pytest.mark.parametrize(
@@ -151,6 +152,7 @@ def test_a_plan_that_stops_a_known_server_suggests_its_recipe() -> None:
     [
         ("bitnami/postgresql:17", "/bitnami/postgresql", LOGIN),
         ("bitnami/mariadb:11.8", "/bitnami/mariadb", LOGIN),
+        ("bitnami/mysql:8.4", "/bitnami/mysql/data", LOGIN),
         ("timescale/timescaledb-ha:pg17", PGDATA, LOGIN),
         ("postgres:18", PGDATA, LOGIN),
         ("mariadb:11.8", "/var/lib/mysql", "environment: {MARIADB_RANDOM_ROOT_PASSWORD: 1}"),

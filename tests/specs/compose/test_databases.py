@@ -14,6 +14,8 @@ from tests.specs.compose.reading import errors, read
 
 HOME = "/var/lib/postgresql"
 MARIADB = {"image": "mariadb:11", "volumes": ["data:/var/lib/mysql"], "x-skep": {"database": "mariadb"}}
+MYSQL = {"image": "mysql:8.4", "volumes": ["data:/var/lib/mysql"], "x-skep": {"database": "mysql"}}
+RANDOM_ROOT = {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "app"}
 
 
 def file(**keys: Any) -> str:
@@ -55,6 +57,8 @@ def test_the_stack_stores_the_line_and_no_request_changes() -> None:
         {"environment": {"PGDATA": "/pg/data"}, "volumes": ["data:/pg", f"other:{HOME}/data"]},
         MARIADB,
         MARIADB | {"command": "--datadir=/db", "volumes": ["data:/db", "other:/var/lib/mysql"]},
+        MYSQL,
+        MYSQL | {"command": "--datadir /db", "volumes": ["data:/db", "other:/var/lib/mysql"]},
         {"healthcheck": {"disable": True}},
     ],
 )
@@ -73,7 +77,8 @@ def test_the_volume_is_found_as_the_official_images_do(keys: dict[str, Any]) -> 
         ({"image": "pgvector/pgvector:pg18"}, f"Mount one at {HOME}."),
         ({"environment": {"PGDATA": "/pg"}}, "Mount one at /pg."),
         (MARIADB | {"volumes": ["data:/var/lib"]}, "Mount one at /var/lib/mysql."),
-        ({"x-skep": {"database": "mysql"}}, "mariadb"),
+        (MYSQL | {"volumes": ["data:/var/lib"]}, "Mount one at /var/lib/mysql."),
+        ({"x-skep": {"database": "mongo"}}, "mysql"),
         ({"x-skep": {"database": "postgres", "load": "psql"}}, "cannot stand beside `database`"),
     ],
 )
@@ -118,6 +123,27 @@ def test_another_vendors_image_is_accepted_with_its_folder_named() -> None:
     assert "start empty" not in str(read(file(**keys)).warnings)
 
 
+@pytest.mark.parametrize(
+    ("tag", "database"),
+    [
+        ("8.0", "mysql"),
+        ("8", "mysql"),
+        ("9-oracle", "mysql"),
+        ("lts", "mysql"),
+        ("5.7", ""),
+        ("5", ""),
+        ("5-debian", ""),
+    ],
+)
+def test_mysql_is_advised_from_version_8_on(tag: str, database: str) -> None:
+    assert advised(**MYSQL | {"image": f"mysql:{tag}"}, environment=RANDOM_ROOT | {"MYSQL_PASSWORD": "a"}) == database
+
+
+def test_the_official_image_of_another_server_gets_a_warning() -> None:
+    assert "write mysql, or each backup fails" in str(read(file(**MARIADB | {"image": "mysql:8.4"})).warnings)
+    assert "each backup fails" not in str(read(file(**MYSQL)).warnings)
+
+
 def test_another_vendors_image_at_the_official_path_gets_a_warning() -> None:
     assert "may start empty" in str(read(file(image="timescale/timescaledb-ha:pg17")).warnings)
 
@@ -137,6 +163,13 @@ def test_another_vendors_image_at_the_official_path_gets_a_warning() -> None:
         (MARIADB, {"MARIADB_RANDOM_ROOT_PASSWORD": "1", "MARIADB_ROOT_PASSWORD": "a"}, "RANDOM_ROOT_PASSWORD keeps"),
         (MARIADB, {"MARIADB_ROOT_PASSWORD_HASH_FILE": "/run/secrets/key"}, "PASSWORD_HASH keeps"),
         (MARIADB, {"MARIADB_ROOT_PASSWORD": "a", "MYSQL_ROOT_HOST": "localhost"}, "MYSQL_ROOT_HOST forbids"),
+        (MYSQL, {"MYSQL_ROOT_PASSWORD_FILE": "/run/secrets/key", "MYSQL_PASSWORD_FILE": "/run/secrets/other"}, ""),
+        (MYSQL, {"MYSQL_ALLOW_EMPTY_PASSWORD": "1"}, ""),
+        (MYSQL, {"MYSQL_ROOT_PASSWORD": "a", "MYSQL_ROOT_HOST": "localhost"}, "MYSQL_ROOT_HOST forbids"),
+        (MYSQL, RANDOM_ROOT | {"MYSQL_PASSWORD_FILE": "/run/secrets/key", "MYSQL_ROOT_HOST": "localhost"}, ""),
+        (MYSQL, RANDOM_ROOT | {"MYSQL_PASSWORD_FILE": "/run/secrets/other"}, "MYSQL_PASSWORD_FILE must name"),
+        (MYSQL, RANDOM_ROOT | {"MYSQL_ROOT_PASSWORD": "a"}, "the dump needs an account"),
+        (MYSQL | {"image": "mysql:5.7.44-debian"}, {"MYSQL_ROOT_PASSWORD": "a"}, "needs MySQL 8.0 or newer"),
     ],
 )
 def test_a_plan_needs_the_superusers_login(server: dict[str, Any], variables: dict[str, str], words: str) -> None:

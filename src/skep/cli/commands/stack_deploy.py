@@ -7,12 +7,18 @@ from pathlib import Path
 from typing import Any
 
 from skep.cli.client import Client
+from skep.cli.errors import CommandError, is_refused_for
 from skep.cli.output import emit, plain, tell
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.cli.values import split_commas
 from skep.cli.wait import check_detach
 from skep.system.folders import expanded
+
+_UNKNOWN_DATABASE = (
+    "the server is older than this skep, and does not know the stack's x-skep.database. Nothing was changed. "
+    "Upgrade the server first: in an installation, run `skep install`"
+)
 
 
 def deploy(
@@ -53,7 +59,12 @@ def deploy(
     if with_registry_auth:
         stack = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}
-    apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
+    try:
+        apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
+    except CommandError as error:
+        if is_refused_for(error, ".Options.Database"):  # the reader has checked the value
+            raise CommandError(_UNKNOWN_DATABASE) from error
+        raise
 
 
 def _logins(stack: dict[str, Any]) -> dict[str, str]:

@@ -10,7 +10,7 @@ from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
 from skep.model.database_images import has_official_layout, is_database_server, server_in
 from skep.model.database_servers.postgres import POSTGRES_HOME
-from skep.model.databases import DataFolder, data_folder, is_within
+from skep.model.databases import DataFolder, data_folder, database_named, is_within
 from skep.model.images import repository
 
 SQLITE_ENDINGS = (".db", ".sqlite", ".sqlite3")
@@ -75,11 +75,8 @@ def server_folder(container: Container) -> DataFolder | None:
         return None
     server = server_in(container.image)
     is_official = bool(_OFFICIAL.fullmatch(repository(container.image)))
-    if server == "postgres":
-        return data_folder(server, container.image, container.variables, words, container.mounts)
-    if server in ("mariadb", "mysql"):  # their official images have the same layout
-        folder = data_folder("mariadb", container.image, container.variables, words, container.mounts)
-        return replace(folder, is_certain=folder.is_certain or is_official)
+    if database := database_named(server):
+        return data_folder(database, container.image, container.variables, words, container.mounts)
     if server == "mongo" and is_official and not any(word.startswith(("--dbpath", "--config", "-f")) for word in words):
         return DataFolder(_MONGO_DATA, _MONGO_DATA, is_certain=True)
     return DataFolder("", "", is_certain=False)

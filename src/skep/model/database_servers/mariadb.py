@@ -200,12 +200,16 @@ BY_HAND = f"{{ {_WITHOUT_LOCKS} DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | ma
 """It needs a single session, because the dump changes root's password."""
 
 SERVER = DatabaseServer(
+    image_fault=lambda _image: "",
     layout=lambda _image, _targets: Layout(path=_DATA, volume=_DATA),
     folder_setting="--datadir",
-    login_variables=_PASSWORDS,
+    login_variables=lambda _variables: _PASSWORDS,
     login_fault=_login_fault,
+    copy_variables=lambda _variables: {},
     local_copy=lambda _variables: _LOCAL_COPY,
-    recipes={"mariadb/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS)},
+    recipes={
+        "mariadb/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS, reads_volume=False)
+    },
     recipe_for=lambda _variables: "mariadb/1",
     connect=CONNECT,
     is_ready=IS_READY,

@@ -213,12 +213,16 @@ finish_load
 BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U \"${POSTGRES_USER:-postgres}\" -d postgres -f DUMP"
 
 SERVER = DatabaseServer(
+    image_fault=lambda _image: "",
     layout=_layout,
     folder_setting="PGDATA",
-    login_variables=("POSTGRES_USER", "POSTGRES_PASSWORD"),
+    login_variables=lambda _variables: ("POSTGRES_USER", "POSTGRES_PASSWORD"),
     login_fault=_login_fault,
+    copy_variables=lambda _variables: {},
     local_copy=_local_copy,
-    recipes={"postgres/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS)},
+    recipes={
+        "postgres/1": Recipe(dump=DUMP, load=LOAD, by_hand=BY_HAND, accounts_note=ALL_ACCOUNTS, reads_volume=False)
+    },
     recipe_for=lambda _variables: "postgres/1",
     connect=CONNECT,
     is_ready=IS_READY,

@@ -16,12 +16,14 @@ class Recipe:
 
     by_hand: the command that loads the file DUMP in the container of a new server. It continues after errors.
     accounts_note: tells in a restore's plan what becomes of the accounts of `{service}`.
+    reads_volume: the dump also gets the database's volume, read-only and at its usual path.
     """
 
     dump: str
     load: str
     by_hand: str
     accounts_note: str
+    reads_volume: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,10 +59,12 @@ class LocalCopy:
 class DatabaseServer:
     """All that skep knows about one value of `x-skep.database`.
 
+    image_fault: why the recipes do not run in the image of this name, or "".
     layout: takes the name of an image, and the paths of the service's mounts.
     folder_setting: the variable, or with a leading `--` the option, that moves the data elsewhere.
     login_variables: those from which a recipe takes its login. Each may also be given as a file, in `NAME_FILE`.
     login_fault: why a recipe could not log in to a server with these variables, or "".
+    copy_variables: those that a copy gets in place of the service's, so that a load can log in.
     recipes: by name, such as `postgres/1`. Never remove one: its sets may be kept for years.
     recipe_for: the name of the recipe for new dumps. Give it a new number if the older `load` could not read them.
 
@@ -72,10 +76,12 @@ class DatabaseServer:
     load_foreign: loads the dump of a user's command, or refuses it.
     """
 
+    image_fault: Callable[[str], str]
     layout: Callable[[str, Collection[str]], Layout]
     folder_setting: str
-    login_variables: tuple[str, ...]
+    login_variables: Callable[[Variables], tuple[str, ...]]
     login_fault: Callable[[Variables], str]
+    copy_variables: Callable[[Variables], Variables]
     local_copy: Callable[[Variables], LocalCopy]
     recipes: Mapping[str, Recipe]
     recipe_for: Callable[[Variables], str]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.app_jobs import AppOrder, AppRole
-from skep.model.databases import Database, port_of
+from skep.model.databases import KNOWN_RECIPES, SERVERS, Database, port_of, server_of
 from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import literal, with_workload
@@ -309,7 +309,7 @@ def other_data(original: Original) -> list[str]:
 
 
 def _command_fields(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
-    """The container fields of a `dump`, `load` or `verify`. It mounts none of the original's data."""
+    """The container fields of a `dump`, `load` or `verify`. It can write none of the original's data."""
     is_dump = order.role is AppRole.DUMP
     own = {"SKEP_HOST": original.name if is_dump else order.copy, "SKEP_COMMAND": literal(original.command)}
 
@@ -317,6 +317,8 @@ def _command_fields(order: AppOrder, original: Original, labels: Mapping[str, st
     mounts = [mount for mount in original.mounts if mount.get("Type") == "tmpfs"]
     if order.role is not AppRole.VERIFY:
         mounts.append({**_mount(order.dump, labels if is_dump else None), "ReadOnly": not is_dump})
+    if is_dump and order.recipe and KNOWN_RECIPES[order.recipe].reads_volume:
+        mounts += (_read_only(mount) for mount in original.mounts if mount.get("Source") == original.dump_of)
     return {
         "Command": ["sh", "-c", COMMAND_SCRIPT, "skep"],
         "Args": [order.role.value, FOLDER, *(posixpath.join("/run/secrets", file) for file in files)],
@@ -354,8 +356,15 @@ def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str])
         wrapper = ["sh", "-c", _HEALTH_SCRIPT, "skep"] if original.dump_of else []
         check |= {"Test": ["CMD", *wrapper, *original.health_test], "Interval": NANOSECONDS, "StartPeriod": 0}
     grace = max(GRACE_S * NANOSECONDS, number_at(original.container, "StopGracePeriod")) if original.dump_of else None
-    variables = _variables(original, {})
+    variables = _variables(original, _copy_variables(order, original))
     return {"Mounts": mounts, "Healthcheck": check, **if_set(StopGracePeriod=grace, Env=variables)}
+
+
+def _copy_variables(order: AppOrder, original: Original) -> Mapping[str, str]:
+    """The variables that the copy of a database gets in place of the original's."""
+    database = original.database or server_of(order.recipe)
+    variables = dict(str(entry).partition("=")[::2] for entry in list_at(original.container, "Env"))
+    return SERVERS[database].copy_variables(variables) if database else {}
 
 
 def _is_harmless(mount: JsonObject) -> bool:
@@ -370,6 +379,13 @@ def _mount(volume: str, labels: Mapping[str, str] | None) -> JsonObject:
     """The mount of a volume at FOLDER. With `labels` it may create the volume, and without them that must exist."""
     options: JsonObject = {"Labels": labels} if labels else {"DriverConfig": {"Options": {MUST_EXIST: "true"}}}
     return {"Type": "volume", "Source": volume, "Target": FOLDER, "VolumeOptions": {"NoCopy": True, **options}}
+
+
+def _read_only(mount: JsonObject) -> JsonObject:
+    """A mount of the original's volume that can neither create, fill nor change it."""
+    existing = _mount(str(mount["Source"]), None)
+    options = {**object_at(existing, "VolumeOptions"), **if_set(Subpath=value_at(mount, "VolumeOptions", "Subpath"))}
+    return {**existing, "Target": mount["Target"], "ReadOnly": True, "VolumeOptions": options}
 
 
 def _service(name: str, node: str, labels: Mapping[str, str], container: JsonObject, **more: Json) -> JsonObject:

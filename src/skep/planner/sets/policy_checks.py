@@ -72,7 +72,7 @@ def keep_faults(earlier: StackPolicy | None, policy: StackPolicy | None) -> Iter
 
 
 def _database_faults(spec: WorkloadSpec) -> Iterator[str]:
-    """The reasons why the recipe of a service's `database` could not log in."""
+    """The reasons why the recipe of a service's `database` could not run, or log in."""
     options = origin_of(spec).options
     if not options.database:
         return
@@ -80,12 +80,12 @@ def _database_faults(spec: WorkloadSpec) -> Iterator[str]:
         yield "replaces `dump` and `load`; remove them"
     variables = dict(spec.env)
     server = SERVERS[options.database]
-    if fault := server.login_fault(variables):
+    if fault := server.image_fault(spec.image) or server.login_fault(variables):
         yield fault
     files = [posixpath.join("/run/secrets", secret.target or secret.source) for secret in spec.secrets]
     files += (posixpath.join("/", config.target or config.source) for config in spec.configs)
     unshared = ["/run/secrets", *(mount.target for mount in spec.mounts)]  # any other file may be in the image
-    for name in server.login_variables:
+    for name in server.login_variables(variables):
         path = posixpath.normpath(variables.get(f"{name}_FILE", ""))
         if path not in files and any(is_within(path, folder) for folder in unshared):
             yield f"{name}_FILE must name a secret or config of the service, because the dump gets none of its mounts"

@@ -20,9 +20,6 @@ from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 
-BY_HAND = {name: recipe.by_hand for name, recipe in KNOWN_RECIPES.items()}
-"""By recipe, the command that loads the file DUMP in the container of a new server. It continues after errors."""
-
 READY_S = 300
 """How long a dump waits for a server that is still starting. Without a health check, Swarm cannot tell."""
 

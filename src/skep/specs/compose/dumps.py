@@ -5,7 +5,7 @@ import re
 from dataclasses import replace
 from typing import NamedTuple
 
-from skep.model.database_images import has_own_layout
+from skep.model.database_images import has_official_layout, has_own_layout, server_in
 from skep.model.databases import SERVERS, Database, DataFolder, data_folder, suitable_database
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
@@ -65,6 +65,9 @@ def with_database(options: ServiceOptions, service: Section, body: JsonObject, n
     if not (database := own.get("database")):
         return options
     server = _server_of(body)
+    if has_official_layout(server.image) and (actual := server_in(server.image)) != database:
+        cause = f"the image {server.image} lacks the clients of {database}"
+        namespace.report.warn(own.at("database"), f"write {actual}, or each backup fails: {cause}")
     folder = data_folder(database, *server)
     volume = server.mounts.get(folder.holder(server.mounts))
     if not volume:

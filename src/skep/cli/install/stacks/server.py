@@ -37,7 +37,7 @@ _DELIVERIES_PATH = "/v1/deliveries"
 _STATUS_PATH = "/v1/status"
 _UNMANAGED_PATH = "/v1/unmanaged-stacks"
 
-_NEWER_FIELDS = (".Options.Domains", ".Options.Hidden", "newRepositories")
+_NEWER_FIELDS = (".Options.Database", ".Options.Domains", ".Options.Hidden", "newRepositories")
 """The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
 
 
