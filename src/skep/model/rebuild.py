@@ -34,7 +34,7 @@ class RebuildRequest:
 class Fill:
     """One restore of a rebuild, which the deploy of `stack` starts.
 
-    id: of the set `backup`, or else of a single volume's snapshot.
+    id: of `backup`, which may combine a set with newer dumps, or else of a single volume's snapshot.
     time_s: the wall time of that backup.
     nodes: for each volume, the ID of the node that gets it.
     """
@@ -68,6 +68,7 @@ class RebuildView:
 
     `ran` has the stacks to deploy with only these services and images, and `differences` describes that.
     `lackingBuilds` are on no node and in no repository. The `blocked` stacks must not be deployed, for these reasons.
+    `withoutBuilds` says for each stack that needs such builds how to choose an older backup that does not.
     """
 
     restores: tuple[str, ...] = ()
@@ -77,6 +78,7 @@ class RebuildView:
     differences: tuple[str, ...] = ()
     lacking_builds: tuple[str, ...] = ()
     blocked: Mapping[str, str] = field(default_factory=dict)
+    without_builds: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,7 @@ class Rebuilder:
         self._images = images
         self._blocked: dict[str, str] = {}
         self._requested_builds: set[str] = set()
+        self._without_builds: dict[str, str] = {}
         self._any_version = any_version
         self._at_s = at_s
         self._settings = settings
@@ -142,7 +143,7 @@ class Rebuilder:
 
     def block(self, stack: str, reason: str) -> None:
         """Leave a stack out, with those that need it. The rebuild then fails after it has brought the others back."""
-        self._blocked[stack] = reason
+        self._blocked[stack] = "\n".join(filter(None, (reason, self._without_builds.get(stack))))
 
     def deliver(
         self,
@@ -231,6 +232,7 @@ class Rebuilder:
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S), say))
         if lacking := set(plan["lackingBuilds"]) - self._requested_builds:
             self._requested_builds |= lacking
+            self._without_builds = plan.get("withoutBuilds", {})  # an older server sends none
             raise LackingBuildsError(lacking)
         self._blocked |= plan["blocked"]
         blocked = self._blocked.keys() & due

@@ -30,11 +30,11 @@ from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.transfers import BackupSearch, TransferState
 from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
-from skep.planner.installation import rebuild_stacks
+from skep.planner.installation import rebuild_stacks, rebuild_text
 from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.choice import newest_set
 from skep.planner.sets.gaps import ClusterContents, gaps
+from skep.planner.sets.newest import newest_data, other_images_advice
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
 
@@ -45,6 +45,7 @@ class _StackPlan:
 
     ran: the images of its set. `differences` is empty unless it starts with these in place of the folder's.
     risks: warnings of a database's files that its image may not read.
+    older: the advice on a backup with other images, in case these cannot be had. It may be empty.
     """
 
     stack: StackSpec
@@ -55,6 +56,7 @@ class _StackPlan:
     images: RecordedImages
     risks: Sequence[str]
     lacking_builds: Collection[str]
+    older: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,20 +126,23 @@ class Rebuilds:
         repositories = [*self.restic.repositories.values()]
         covered = {cover.volume for cover in plans.covers_of(stacks, facts.workloads)}
         unknown = {image for plan in ready for image in plan.images.unknown}
-        notes = [*plans.kept_lines(facts), *(note for plan in ready for note in plan.images.notes)]
+        unsaved = gaps(ClusterContents(stacks, facts.workloads, repositories, addresses, covered, unknown))
+        notes = [
+            *rebuild_text.kept_lines(facts),
+            *(note for plan in ready for note in rebuild_stacks.lost_image_notes(plan.images.lost)),
+        ]
         if pinned := [name for plan in ready for name in plan.images.by_service]:
             notes.append(f"These services get the image digests of their backups: {', '.join(pinned)}.")
         notes += (f"Warning: {text}" for plan in ready for text in plan.risks)
-        notes += (f"Warning: {text}" for fill in fills for text in plans.fill_warnings(fill, facts))
+        notes += (f"Warning: {text}" for fill in fills for text in rebuild_text.fill_warnings(fill, facts))
         return RebuildView(
-            restores=tuple(line for fill in fills for line in plans.fill_lines(fill, facts, facts.now_s)),
-            gaps=tuple(
-                map(str, gaps(ClusterContents(stacks, facts.workloads, repositories, addresses, covered, unknown)))
-            ),
-            notes=(*notes, *plans.other_stacks(facts)),
+            restores=tuple(line for fill in fills for line in rebuild_text.fill_lines(fill, facts)),
+            gaps=(*rebuild_text.left_behind(facts, covered), *map(str, unsaved)),
+            notes=tuple(notes),
             ran={plan.stack.name: plan.ran for plan in ready if plan.differences},
             differences=tuple(line for plan in ready for line in plan.differences),
             lacking_builds=tuple(sorted(build for plan in ready for build in plan.lacking_builds)),
+            without_builds={plan.stack.name: plan.older for plan in ready if plan.lacking_builds and plan.older},
         )
 
     # --- The stacks
@@ -181,16 +186,21 @@ class Rebuilds:
         running = self._running_transfers(covers)
         facts = await search.volumes(facts, covers, request.empty)
         sources = plans.choose_backups(facts)
-        sets = [fill.backup for fill in sources.values() if fill.backup and fill.stack == written.name]
-        sets = sets[:1] or await self._restored_by_hand(search, facts, written.name)
+        of_stack = next((fill for fill in sources.values() if fill.backup and fill.stack == written.name), None)
+        sets = (
+            [of_stack.backup]
+            if of_stack and of_stack.backup
+            else await self._restored_by_hand(search, facts, written.name)
+        )
         choice = await self._choose_images(written, request, before)
         if choice == "set" and not sets and volumes.intersection(facts.holders):
             sets = await self._set_of_survivor(written, request, search)
         ran = sets[0].images if sets else before.ran.get(written.name, {})
 
         as_it_ran = bool(ran) and choice == "set"
+        older = other_images_advice(facts.listings[of_stack.repository], sets[0]) if of_stack and as_it_ran else ""
         if as_it_ran and sets and (moved := [*rebuild_stacks.moved_mounts(sets[0], facts.workloads)]):
-            raise RefusedError("\n".join(moved))
+            raise _refusal(*moved, older)
         stack = rebuild_stacks.as_it_ran(written, ran) if as_it_ran else written
         stacks = _with_versions(request.stacks, [stack])
         own = self._workloads([stack])
@@ -198,11 +208,13 @@ class Rebuilds:
         kept_covers = plans.covers_of(stacks, workloads)
         facts = replace(facts, workloads=workloads, missing=[cover for cover in facts.missing if cover in kept_covers])
         if stranded := sources.keys() - {cover.volume for cover in facts.missing}:
-            raise RefusedError(rebuild_stacks.stranded_refusal(stranded))
+            raise _refusal(rebuild_stacks.stranded_refusal(stranded), older)
 
         fills = plans.choose_fills(facts)
         plans.require_same(fills, running)
         images = await search.images(sets, own)
+        if of_stack and as_it_ran and images.lost:
+            rebuild_stacks.require_images(images.lost, sets[0], facts.listings[of_stack.repository])
         own_fills = [fill for fill in fills if fill.stack == stack.name]
         try:
             risks = plans.check_versions(own_fills, facts, images.by_service, any_version=request.any_version)
@@ -211,9 +223,9 @@ class Rebuilds:
             raise RefusedError(f"{error}{advice}") from None
         lacking = await search.lacking_builds(stack, written, stacks)
         if unrecorded := lacking.difference(builds_in(written).values()):
-            raise RefusedError(rebuild_stacks.unsaved_refusal(unrecorded))
+            raise _refusal(rebuild_stacks.unsaved_refusal(unrecorded), older)
         differences = [*rebuild_stacks.differences(written, ran)] if as_it_ran else []
-        return _StackPlan(stack, facts, choice, ran, differences, images, risks, lacking)
+        return _StackPlan(stack, facts, choice, ran, differences, images, risks, lacking, older)
 
     async def _choose_images(self, written: StackSpec, request: RebuildRequest, before: Rebuild) -> RebuildImages:
         document = await self.catalog.get(written.key)
@@ -230,7 +242,7 @@ class Rebuilds:
             return []
         listing = await search.listing(policy.to)
         backup = (
-            None if isinstance(listing, JobFailure) else newest_set(listing, self.cluster, written.name, request.at_s)
+            None if isinstance(listing, JobFailure) else newest_data(listing, self.cluster, written.name, request.at_s)
         )
         refusal = rebuild_stacks.survivor_refusal(written, backup.images) if backup and backup.images else ""
         if refusal and not request.images:
@@ -282,6 +294,10 @@ class Rebuilds:
             for volume, node in plans.found_nodes(findings):
                 if volume not in pinned and not (await pins.look_for(cluster, volume, [node])).remote:
                     await pins.change(cluster, manager, volume, pin_to(volume, node, labelled=True))
+
+
+def _refusal(*lines: str) -> RefusedError:
+    return RefusedError("\n".join(filter(None, lines)))
 
 
 def _with_versions(stacks: Sequence[StackSpec], versions: Iterable[StackSpec]) -> list[StackSpec]:

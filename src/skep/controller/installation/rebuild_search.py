@@ -37,11 +37,12 @@ class RecordedImages:
 
     pinned: by stack, the digests that its set has recorded.
     unknown: the images that no registry is known to have.
+    lost: by the services' full names, the recorded digests that their registries no longer have.
     """
 
     pinned: dict[str, tuple[ServiceImage, ...]] = field(default_factory=dict)
     unknown: set[str] = field(default_factory=set)
-    notes: list[str] = field(default_factory=list)
+    lost: dict[str, str] = field(default_factory=dict)
 
     @property
     def by_service(self) -> dict[str, str]:
@@ -166,8 +167,7 @@ class RebuildSearch:
             image = recorded.get(workload.name, "")
             answer = answers[image or workload.image]
             if image and answer is None:
-                lost = f"the registry has lost {image}, which {workload.name} ran at the backup"
-                images.notes.append(f"Warning: {lost}. It starts with the tag's current image, if there is one")
+                images.lost[workload.name] = image
                 continue
             if not isinstance(answer, PinnedImage):
                 images.unknown.add(workload.image)

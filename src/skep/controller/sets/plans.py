@@ -33,7 +33,7 @@ from skep.planner.backups import choices, database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sets import choice, dumps_only, other_stacks, plans, selection
+from skep.planner.sets import choice, dumps_only, newest, other_stacks, plans, selection
 from skep.planner.sets.frequent import why_without_files
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import MAY_FILL_DISK
@@ -181,12 +181,17 @@ class StackTransferPlanner:
         notes: list[str] = []
         listing = None
         owner = observed.stack
+        is_lost = request.kind is not DRILL and self._has_lost_data(request, observed)
         if backup is None:
             if request.source_stack:
                 owner = await self.owner_of_sets(request.source_stack, owner.cluster)
             last_good = self.records.document(owner.name).last_good  # read first: the listing may lack a later one
             listing = await self._offered_sets(request, stored.transfer.repository, observed)
-            backup, warnings, notes = self._choose_set(request, stored.transfer, owner, listing, last_good)
+            if is_lost and (data := _data_for_lost_host(stored, observed.stack, owner, listing)):
+                backup, warnings = data
+            else:
+                backup, warnings, notes = self._choose_set(request, stored.transfer, owner, listing, last_good)
+            warnings += plans.other_repository_warnings(stored, backup, last_good)
         if request.source_stack:
             backup, left_out = other_stacks.translated(backup, observed.stack)
             warnings += () if request.selected else left_out
@@ -201,8 +206,19 @@ class StackTransferPlanner:
         stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
         is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild
         if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
-            raise choice.refusal_without_at(listing, backup, stored.transfer.created_s)
+            raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
         return await self._with_undone_jobs(stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks)), backup)
+
+    def _has_lost_data(self, request: StackTransferRequest, observed: StackObservation) -> bool:
+        """Whether a restore replaces a lost host, and so takes the newest data. After an accident, it must not.
+
+        That is also so on a new Swarm, and for the command by which a half-restored volume repeats its restore.
+        """
+        stack = observed.stack
+        volumes = [member.volume for member in stack.members]
+        is_new_swarm = not any(site_of(observed.data, volume).node for volume in volumes)
+        is_partial = any(self.volumes.records.document(stack.cluster, volume).damage for volume in volumes)
+        return bool(request.node) or is_new_swarm or (is_partial and bool(request.set_id))
 
     async def _with_undone_jobs(
         self, stored: StoredStackTransfer, plan: StackTransferPlanView, backup: BackupSet
@@ -212,7 +228,7 @@ class StackTransferPlanner:
         filled = stored.items_by_volume
         is_limited = bool(stored.transfer.selected) or backup.dumps_only or stored.is_rebuild
         is_partial = is_limited and any(member.volume not in filled for member in stack.members)
-        restored = RestoredBackup(stored.owner, stack.cluster, backup.time_s, tuple(backup.images.items()), is_partial)
+        restored = RestoredBackup(stored.owner, stack.cluster, backup.rows_s, tuple(backup.images.items()), is_partial)
         notes = await self.undone_jobs.notes(stack.name, restored, filled)
         return replace(stored, restored=restored), replace(plan, remarks=(*plan.remarks, *as_notes(notes)))
 
@@ -346,16 +362,11 @@ class StackTransferPlanner:
         is_last_good_here = last_good is not None and last_good.repository == repository
         if request.kind is DRILL and wants_newest:
             plans.require_newest(listing, backup, last_good if is_last_good_here else None)
-        if request.kind is DRILL:
+        if request.kind is DRILL or request.set_id:
             return backup, [], []
-        if request.set_id:
-            return backup, choice.newer_backup_warnings(listing, backup) if request.node else [], []
         if wants_newest:
             choice.require_past(listing, backup, now_s)
         warnings = choice.passed_over(listing, backup, request.at_s)
-        if wants_newest and last_good and not is_last_good_here and last_good.set_s > backup.time_s:
-            other = last_good.repository
-            warnings.append(f"repository {other} has a newer backup. To take it, add --from {other}")
         notes = choice.unscheduled_notes(listing, backup) if wants_newest else []
         return backup, warnings, [*notes, *choice.newer_dump_notes(listing, backup, request.at_s)]
 
@@ -379,7 +390,8 @@ class StackTransferPlanner:
                 images = tuple((name.removeprefix(f"{stack.name}_"), image) for name, image in recorded)
                 stored = replace(stored, request=replace(request, images=images))
         items = plans.items_to_restore(request, stack, backup)
-        warnings = [*await self._check_versions(stored, observed, backup, items), *warnings]
+        versions = await self._check_versions(stored, observed, backup, items)
+        warnings = [*versions, *newest.two_times_warnings(backup, [item.volume for item in items]), *warnings]
         stored = plans.with_set(stored, backup, warnings)
         volumes_request = plans.volumes_request(stored, stack, items)
         volumes_plan = await self.volumes.plan(volumes_request)
@@ -454,6 +466,17 @@ class StackTransferPlanner:
             space_notes = waived(shortages, placed.transfer, ignore_space=request.ignore_space)
         notes = [*plans.drill_notes(placed, stack), *plans.image_notes(observed, backup), *space_notes]
         return placed, plans.plan_view(placed, None, as_notes(notes))
+
+
+def _data_for_lost_host(
+    stored: StoredStackTransfer, stack: CoveredStack, owner: CoveredStack, offered: Listing
+) -> tuple[BackupSet, list[str]] | None:
+    """Choose the data that `stack` gets from the backups of `owner`, with its warnings."""
+    request = stored.request
+    assert request is not None
+    if request.selected:
+        offered = selection.with_own_dumps(offered, stack, request.selected)
+    return newest.data_for_lost_host(offered, owner.cluster, request, stored.transfer.created_s)
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

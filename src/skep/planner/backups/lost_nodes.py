@@ -1,6 +1,8 @@
 """The advice for volumes whose node is gone: the ages of their backups, and the commands that restore them.
 
-A *set* is a complete backup of a stack. Later backups may have saved only its dumps, so these are loaded after it.
+A *set* is a complete backup of a stack. Later backups may have saved only its dumps. The command then names the newest
+dump, and its restore adds the files of the set: see `planner/sets/newest.py`.
+
 Each command names its backup: once the stack runs again, the newest one is a copy of the restored data.
 """
 
@@ -109,11 +111,14 @@ def with_backups(
     times_s |= {dump.volume: dump.set_s for dump in dumps if dump.volume in volumes}
     sentences = [problem.advice] if problem.advice else []
     if times_s:
-        first = restore_commands(complete, good, waiting)
-        first += _load_commands([dump for dump in dumps if dump.volume not in good], waiting, needs_node=True)
+        joining = [dump for dump in dumps if any(_joins(dump, good[volume]) for volume in complete)]
+        apart = [dump for dump in dumps if dump not in joining]
+        unplaced = [dump for dump in apart if dump.volume in volumes and dump.volume not in good]
+        first = restore_commands(complete, {volume: _up_to(joining, good[volume]) for volume in complete}, waiting)
+        first += _load_commands(unplaced, waiting, needs_node=True)
         sentences.append(_ages_sentence(times_s, now_s))
         sentences.append(f"To restore it on another node, and lose what was written since: {_quoted(first)}.")
-        if later := _load_commands([dump for dump in dumps if dump.volume in good], waiting, needs_node=False):
+        if later := _load_commands([dump for dump in apart if dump not in unplaced], waiting, needs_node=False):
             sentences.append(f"Then load the newer dump at once: {_quoted(later)}.")
         sentences += _other_volumes_sentences(volumes, good, dumps, now_s)
         if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(times_s)):
@@ -131,7 +136,18 @@ def _is_needed(dump: SavedDump, lost: Sequence[str], good: Mapping[str, Transfer
     backup = good.get(dump.volume)
     if dump.volume in lost:
         return backup is None or backup.stack == dump.stack or backup.created_s < dump.set_s
-    return backup is not None and any(good[volume].stack == dump.stack for volume in lost if volume in good)
+    return any(good[volume].stack == dump.stack for volume in lost if volume in good)
+
+
+def _joins(dump: SavedDump, backup: Transfer) -> bool:
+    """Whether one restore can read both. A backup by hand may have gone to another repository than the dump."""
+    return (dump.stack, dump.repository) == (backup.stack, backup.repository)
+
+
+def _up_to(dumps: Sequence[SavedDump], backup: Transfer) -> Transfer:
+    """The backup under the ID of the newest dump that joins it, if any."""
+    newest = max((dump for dump in dumps if _joins(dump, backup)), key=lambda dump: dump.set_s, default=None)
+    return replace(backup, snapshot=newest.set_id) if newest else backup
 
 
 def _age_words(time_s: float, now_s: float) -> str:

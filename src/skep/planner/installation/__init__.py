@@ -13,7 +13,8 @@ Read the first three in this order:
 - `firewall.py` decides the table that closes the cluster's ports, and when each host gets it.
 - `obstacles.py` refuses a host whose ports are taken, or whose Docker has a setting that a Swarm refuses.
 - `closed_ports.py` refuses a host whose own firewall shuts out the others. `input_rules.py` reads that firewall.
-- `rebuild.py` chooses each volume's backup and node for `skep install --restore`.
+- `rebuild.py` chooses each volume's backup and node for `skep install --restore`. `rebuild_stacks.py` chooses the
+  images, and `rebuild_text.py` words the plan.
 - `deploy.py` has the refusals and warnings of `skep deploy`.
 - `recovery.py` decides whether `skep recover` may revive a Swarm from one manager.
 

@@ -1,7 +1,8 @@
 """Chooses the backup and the node for each volume that a rebuild must fill.
 
 A rebuild, `skep install --restore`, brings an installation's data back to a new Swarm. A `Fill` is one of its restores:
-of a *set*, which is one backup of a whole stack, or of a single volume's snapshot.
+of a stack's newest data, which `planner/sets/newest.py` combines from a *set* and later dumps, or of a single volume's
+snapshot. `rebuild_text.py` words the plan.
 """
 
 import math
@@ -9,38 +10,25 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.backup_sets import BackupSet
-from skep.model.builds import readable
-from skep.model.durations import age_text, time_text
+from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
 from skep.model.images import is_of_tag
 from skep.model.rebuild import Fill
 from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
-from skep.model.sizes import size_text
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on, with_volumes
 from skep.planner.backups.clocks import future_text, is_future
 from skep.planner.backups.database_files import SavedFiles, files_in_set, files_in_snapshot
 from skep.planner.backups.members import members_of, services_of
 from skep.planner.backups.records import mounted
-from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.constraints import constraint_parts, explain_unmet, is_open, node_meets
-from skep.planner.sets.choice import (
-    command_for,
-    dumps_of,
-    is_taken_by,
-    newer_dump_notes,
-    newest_set,
-    passed_over,
-    sets_of,
-)
+from skep.planner.sets import newest
+from skep.planner.sets.choice import is_taken_by, sets_of
 from skep.planner.sets.gaps import host_of
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
 from skep.planner.volumes.pins import linked, pinned_by, stack_mates, stack_rank, unmet_constraints
-
-_AFTER_REBUILD = "after the rebuild and `skep resume`"
-"""When a dump can be loaded: its restore first saves the current data, and a paused site writes no snapshot."""
 
 # --- The folder alone
 
@@ -152,6 +140,7 @@ def choose_fills(findings: RebuildFacts) -> list[Fill]:
     found = choose_backups(findings)
     nodes, faults = _places(findings, found)
     faults += _future_faults(findings, found.values())
+    faults += _lost_dump_faults(findings, found)
     if lacking := {cover.volume for cover in findings.missing}.difference(found):
         faults += [_no_backup(findings, cover) for cover in findings.missing if cover.volume in lacking]
         faults.append(without_data(lacking))
@@ -173,6 +162,33 @@ def _future_faults(findings: RebuildFacts, fills: Iterable[Fill]) -> Iterator[st
                 f"{future_text(f'stack {fill.stack}', fill.time_s, findings.now_s)}. Add --at {time_text(fill.time_s)} "
                 f"for that one, or --at {time_text(findings.now_s)} to leave it out"
             )
+
+
+def _lost_dump_faults(findings: RebuildFacts, found: Mapping[str, Fill]) -> Iterator[str]:
+    """Refuse to go back to older data because a dump is gone: one that a seal names, or an earlier run's choice."""
+    begun = {volume: fill for fill in findings.begun for volume in fill.nodes if not findings.at_s}
+    for volume, fill in found.items():
+        earlier = begun.get(volume)
+        if fill.backup is None or fill == earlier:
+            continue
+        listing = findings.listings[fill.repository]
+        if refusal := newest.lost_dump_refusal(listing, fill.backup, findings.at_s, is_rebuild=True):
+            yield refusal
+        elif earlier and _has_dump(earlier, volume) and time_of(fill, volume) < time_of(earlier, volume):
+            advice = newest.older_advice([fill.backup.ref], is_rebuild=True)
+            yield f"the dump of {volume} that an earlier run chose, of {time_text(earlier.time_s)}, is gone. {advice}"
+
+
+def _has_dump(fill: Fill, volume: str) -> bool:
+    return fill.backup is not None and any(part.volume == volume and part.is_dump for part in fill.backup.parts)
+
+
+def time_of(fill: Fill, volume: str) -> float:
+    """The wall time of the data that a volume gets. A dump may be newer than the files of its fill."""
+    backup = fill.backup
+    if backup is None:
+        return fill.time_s
+    return next(backup.source_of(part).time_s for part in backup.parts if part.volume == volume)
 
 
 def require_same(fills: Sequence[Fill], running: Mapping[str, tuple[str, str]]) -> None:
@@ -220,7 +236,7 @@ def _choose_backup(findings: RebuildFacts, volume: str) -> Fill | None:
     """Choose a volume's backup: the one whose restore has begun, or else the newest.
 
     Both sets and single snapshots count, since a policy may have changed its kind. But a member of a set prefers the
-    set, which matches the stack's other volumes.
+    set, which matches the stack's other volumes. Dumps without any set match nothing, and get no such preference.
     """
     covers = [cover for cover in findings.missing if cover.volume == volume]
     earlier = (fill for fill in findings.begun if any(cover.stack == fill.stack for cover in covers))
@@ -229,16 +245,18 @@ def _choose_backup(findings: RebuildFacts, volume: str) -> Fill | None:
     sets = []
     singles: list[Fill] = []
     for cover in covers:
-        backup = newest_set(findings.listings[cover.repository], findings.cluster, cover.stack, findings.at_s)
+        backup = newest.newest_data(findings.listings[cover.repository], findings.cluster, cover.stack, findings.at_s)
         if backup and any(part.volume == volume for part in backup.parts):
             sets.append(Fill(cover.stack, cover.repository, backup.id, backup.time_s, backup))
-        snapshots = _volume_snapshots(findings, cover.repository, volume)
+        snapshots = volume_snapshots(findings, cover.repository, volume)
         singles += (Fill(cover.stack, cover.repository, snapshot.id, snapshot.time_s) for snapshot in snapshots)
-    candidates = (sets + singles) if covers[0].is_own else (sets or singles)
-    return max(candidates, key=lambda fill: fill.time_s, default=None)
+    has_set = any(fill.backup and not fill.backup.dumps_only for fill in sets)
+    candidates = sets if has_set and not covers[0].is_own else (sets + singles)
+    return max(candidates, key=lambda fill: time_of(fill, volume), default=None)
 
 
-def _volume_snapshots(findings: RebuildFacts, repository: str, volume: str) -> list[Snapshot]:
+def volume_snapshots(findings: RebuildFacts, repository: str, volume: str) -> list[Snapshot]:
+    """The backups of a single volume that count, oldest first."""
     wanted = (findings.cluster, volume, SnapshotKind.BACKUP)
     listed = findings.listings[repository].snapshots
     in_time = (snapshot for snapshot in listed if is_taken_by(snapshot, findings.at_s))
@@ -248,8 +266,14 @@ def _volume_snapshots(findings: RebuildFacts, repository: str, volume: str) -> l
 def _exists(findings: RebuildFacts, fill: Fill) -> bool:
     """Whether the backup of an earlier choice is still whole in its repository."""
     listing = findings.listings.get(fill.repository, Listing(()))
-    whole = (backup.id for backup in listing.sets if backup.is_whole)
-    return fill.id in (*whole, *(snapshot.id for snapshot in listing.snapshots))
+    snapshots = {snapshot.id for snapshot in listing.snapshots}
+    if fill.backup is None:
+        return fill.id in snapshots
+    whole = {backup.id for backup in listing.sets if backup.is_whole}
+    return all(
+        part.snapshot in snapshots if part.is_dump else fill.backup.source_of(part).id in whole
+        for part in fill.backup.parts
+    )
 
 
 def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
@@ -263,10 +287,6 @@ def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
     sets = [backup for backup in sets if is_taken_by(backup, findings.at_s)]
     when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
     why = f": {sets[-1].fault or 'the last backup of its stack lacks it'}" if sets else ""
-    unsealed = dumps_of(listing, cluster, cover.stack, findings.at_s)
-    if dumps := [backup for backup in unsealed if any(part.volume == cover.volume for part in backup.parts)]:
-        why += f". It has a dump of {time_text(dumps[-1].time_s)}, without the stack's files"
-        why += f". To load that {_AFTER_REBUILD}, run {command_for(dumps[-1])}"
     return f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}{why}"
 
 
@@ -341,55 +361,3 @@ def awaited_volumes(stack: str, workloads: Sequence[WorkloadSpec]) -> set[str]:
     """The stack's volumes, and those whose node decides theirs."""
     own = {volume for workload in services_of(stack, workloads).values() for volume in mounted(workload)}
     return own.union(*(linked(volume, workloads)[0] for volume in own))
-
-
-# --- The plan
-
-
-def fill_lines(fill: Fill, findings: RebuildFacts, now_s: float) -> Iterator[str]:
-    """The backup with its age, and a line for each volume."""
-    names = {node.id: node.name for node in findings.nodes}
-    age = age_text(max(0.0, now_s - fill.time_s))
-    backup = f"{'backup' if fill.backup else 'snapshot'} {fill.id[:ID_SHOWN]} of {time_text(fill.time_s)}"
-    yield f"stack/{fill.stack}: {backup}, {age} old, from repository {fill.repository}"
-    for volume, id in fill.nodes.items():
-        part = next((part for part in fill.backup.parts if part.volume == volume), None) if fill.backup else None
-        what = ""
-        if part:
-            what = f" ({'dump' if part.is_dump else 'files'}, {size_text(part.size_bytes)}, from {part.node})"
-        yield f"  {volume}{what}: to node {names[id]}"
-
-
-def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
-    """The reasons why the data may differ from the user's expectation."""
-    if not findings.at_s and any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
-        yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
-    if fill.backup is None:
-        [volume] = fill.nodes
-        if len({snapshot.origin for snapshot in _volume_snapshots(findings, fill.repository, volume)}) > 1:
-            yield f"several Swarms named {findings.cluster} have backed up volume {volume}. This takes the newest"
-        return
-    yield from passed_over(findings.listings[fill.repository], fill.backup, findings.at_s, is_rebuild=True)
-    yield from newer_dump_notes(findings.listings[fill.repository], fill.backup, findings.at_s, _AFTER_REBUILD)
-    if others := [part.volume for part in fill.backup.parts if part.volume not in fill.nodes]:
-        yield f"the backup of stack {fill.stack} does not fill {', '.join(others)}, so its volumes may not match"
-    for workload in services_of(fill.stack, findings.workloads).values():
-        image = fill.backup.images.get(workload.name, workload.image)
-        if image != workload.image and not is_of_tag(image, workload.image):
-            before = readable(image.partition("@")[0])
-            yield f"{workload.name} ran {before} at the backup, and starts with {readable(workload.image)}"
-
-
-def kept_lines(findings: RebuildFacts) -> Iterator[str]:
-    """Name the volumes that exist."""
-    for volume, ids in findings.holders.items():
-        names = ", ".join(node.name for node in findings.nodes if node.id in ids)
-        yield f"Volume {volume} is on {names} already, and stays as it is."
-
-
-def other_stacks(findings: RebuildFacts) -> Iterator[str]:
-    """Name the stacks that were backed up, but removed since or deployed by hand."""
-    sets = (backup for listing in findings.listings.values() for backup in listing.sets)
-    for stack in sorted({backup.stack for backup in sets if backup.cluster == findings.cluster}):
-        if not services_of(stack, findings.workloads):
-            yield f"Stack {stack} has backups, but is not in the folder, and will not come back."

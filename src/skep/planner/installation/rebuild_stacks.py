@@ -1,7 +1,7 @@
 """Decides with which images and services a rebuild starts each stack, and which stacks it cannot start.
 
 The folder may be ahead of the backup, as after a rollback. Its code could then migrate the restored data unasked. So
-a stack can start *as it ran*: with the images and services of its set, and the folder's configuration.
+a stack can start *as it ran*: with the images and services of its newest backup, and the folder's configuration.
 `ran` has those images, by the services' full names.
 """
 
@@ -12,8 +12,10 @@ from dataclasses import replace
 from skep.model.backup_sets import BackupSet
 from skep.model.builds import readable
 from skep.model.defaults import RebuildImages
+from skep.model.errors import RefusedError
 from skep.model.images import is_of_tag
 from skep.model.rebuild import Rebuild
+from skep.model.restic import Listing
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackService
 from skep.planner.backups.members import services_of
@@ -21,6 +23,7 @@ from skep.planner.backups.records import mounted
 from skep.planner.explain.object_problems import listing
 from skep.planner.installation.rebuild import covers_of
 from skep.planner.render.service_spec import image_of
+from skep.planner.sets.newest import other_images_advice
 from skep.planner.stacks.delivery import needs_of
 
 BUILD_INSTEAD = "To build from the source instead, add --build"
@@ -120,6 +123,29 @@ def unsaved_refusal(builds: Collection[str]) -> str:
         "version of builds.json with that tag, and check out the commit that it records. If the servers keep the "
         "records, add --at with the backup's time instead. Or add --images folder"
     )
+
+
+def require_images(lost: Mapping[str, str], backup: BackupSet, found: Listing) -> None:
+    """Raise RefusedError if a registry has lost an image that was released between the backup's files and its dump.
+
+    The tag may have gone back to the code of the files, which does not know the dump's schema. For an image that the
+    whole set ran too, no newer dump is to blame, and `lost_image_notes` warns.
+    """
+    sources = {backup.source_of(part).id for part in backup.parts if not part.is_dump}
+    for whole in (whole for whole in found.sets if whole.id in sources):
+        if texts := [_lost_text(name, image) for name, image in lost.items() if whole.images.get(name) != image]:
+            ways = ("To start the tag's current image anyway, add --images folder", other_images_advice(found, backup))
+            raise RefusedError("\n".join((*texts, *ways)))
+
+
+def lost_image_notes(lost: Mapping[str, str]) -> Iterator[str]:
+    """Warn of each service that cannot get the digest that it ran."""
+    for name, image in lost.items():
+        yield f"Warning: {_lost_text(name, image)}. It starts with the tag's current image, if there is one"
+
+
+def _lost_text(service: str, image: str) -> str:
+    return f"the registry has lost {image}, which {service} ran at the backup"
 
 
 def dependants(

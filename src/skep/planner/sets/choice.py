@@ -27,13 +27,13 @@ def dumps_of(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> l
     return [backup for backup in own if is_taken_by(backup, at_s)]
 
 
-def newer_dump_notes(listing: Listing, chosen: BackupSet, at_s: float = 0.0, when: str = "afterwards") -> list[str]:
-    """Name the last dump of each service, if it is newer than the chosen set, and the command that loads it `when`."""
+def newer_dump_notes(listing: Listing, chosen: BackupSet, at_s: float = 0.0) -> list[str]:
+    """Name the last dump of each service, if it is newer than the chosen set, and the command that loads it."""
     newer = (dumps for dumps in dumps_of(listing, chosen.cluster, chosen.stack, at_s) if dumps.time_s > chosen.time_s)
     last_by_service = {service: dumps for dumps in newer for service in dumps.dumped_services}
     return [
         f"{chosen.stack}_{service} has a newer dump, of {time_text(dumps.time_s)}, without the files of that time. "
-        f"To load it {when}, run {command_for(replace(dumps, selected=(service,)))}"
+        f"To load it afterwards, run {command_for(replace(dumps, selected=(service,)))}"
         for service, dumps in last_by_service.items()
         if not chosen.selected or service in chosen.selected
     ]
@@ -80,7 +80,7 @@ def chosen_set(
 def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_rebuild: bool = False) -> list[str]:
     """Warnings for a set that was not chosen by its ID: newer broken ones, and the last of each earlier Swarm."""
     others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if is_taken_by(backup, at_s)]
-    broken = [_unusable(backup) for backup in others if backup.time_s > chosen.time_s and not backup.is_whole]
+    broken = [unusable_text(backup) for backup in others if backup.time_s > chosen.oldest_s and not backup.is_whole]
     if listing.unread:
         broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
     last_by_origin = {backup.origin: backup for backup in others if backup.is_whole}
@@ -97,16 +97,20 @@ def require_past(listing: Listing, newest: BackupSet, now_s: float) -> None:
     """Raise RefusedError if the newest set is from the future. Only a user can tell which clock is wrong."""
     if is_future(newest.time_s, now_s):
         own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
-        whole = [backup for backup in own if backup.is_whole]
-        raise future_refusal(f"stack {newest.stack}", whole, now_s, f"skep stack backups {newest.stack}")
+        choices = [*(backup for backup in own if backup.is_whole and backup.id != newest.id), newest]
+        raise future_refusal(f"stack {newest.stack}", choices, now_s, f"skep stack backups {newest.stack}")
 
 
-def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float) -> RefusedError:
-    """The refusal of a restore that may not take the newest set unasked."""
+def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float, *, is_lost: bool = False) -> RefusedError:
+    """The refusal of a restore that may not take the newest set unasked. For a lost host, a dump is a choice too."""
     stack = newest.stack
-    whole = (backup for backup in sets_of(listing, newest.cluster, stack) if backup.is_whole)
-    own = (backup for backup in whole if backup.origin == newest.origin)
-    dumps = [] if newest.selected else _dump_choices(listing, newest)  # the sets of a selection include the dumps
+    choices = [backup for backup in sets_of(listing, newest.cluster, stack) if backup.is_whole]
+    dumps = []
+    if is_lost and not newest.selected:
+        choices += dumps_of(listing, newest.cluster, stack)
+    elif not newest.selected:  # the sets of a selection include the dumps
+        dumps = _dump_choices(listing, newest)
+    own = (backup for backup in choices if backup.origin == newest.origin)
     download = f"To get one file back and replace nothing, run `skep stack download {stack} SERVICE:PATH TARGET`"
     return choice_refusal(f"stack {stack}", own, now_s, f"skep stack backups {stack}", [download, *dumps])
 
@@ -116,18 +120,6 @@ def _dump_choices(listing: Listing, newest: BackupSet) -> list[str]:
     newer = [dumps for dumps in dumps_of(listing, newest.cluster, newest.stack) if dumps.time_s > newest.time_s]
     shown = reversed(newer[-CHOICES_SHOWN:])
     return [f"For only the dumps of {time_text(dumps.time_s)}, run {command_for(dumps)}" for dumps in shown]
-
-
-def newer_backup_warnings(listing: Listing, chosen: BackupSet) -> list[str]:
-    """Name the newer backups, for the restore of a lost node by an ID.
-
-    Its command may come from an old alert. And the problem that advises the newer dumps ends with this restore.
-    """
-    newest = newest_set(listing, chosen.cluster, chosen.stack)
-    if newest is None or newest.time_s <= chosen.time_s:
-        return newer_dump_notes(listing, chosen)
-    warning = f"stack {newest.stack} has a newer backup, of {time_text(newest.time_s)}"
-    return [f"{warning}. To take it, use --at {newest.id[:ID_SHOWN]}", *newer_dump_notes(listing, newest)]
 
 
 def for_drill(listing: Listing, last_set_id: str, now_s: float) -> Listing:
@@ -152,11 +144,12 @@ def is_taken_by(backup: BackupSet | Snapshot, at_s: float) -> bool:
 
 def _require_whole(backup: BackupSet) -> BackupSet:
     if not backup.is_whole:
-        raise RefusedError(_unusable(backup))
+        raise RefusedError(unusable_text(backup))
     return backup
 
 
-def _unusable(backup: BackupSet) -> str:
+def unusable_text(backup: BackupSet) -> str:
+    """Say why a set that is not whole cannot be restored."""
     return f"the backup of stack {backup.stack} of {time_text(backup.time_s)} cannot be restored: {backup.fault}"
 
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_sets import BackupSet, Part, new_set_id
 from skep.model.builds import is_build, readable
-from skep.model.databases import RECIPES, Database
+from skep.model.databases import KNOWN_RECIPES, SERVERS, Database
 from skep.model.durations import time_text
 from skep.model.engine import Node
 from skep.model.errors import RefusedError
@@ -38,6 +38,7 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.sets.app_requests import next_image
 from skep.planner.sets.choice import sets_of
 from skep.planner.sets.graphs import is_in_place, options_of, with_steps
+from skep.planner.sets.newest import older_advice
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.recipes import load_refusal
 from skep.planner.sets.reports import describe_step, space_text
@@ -81,7 +82,8 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
 def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[str]) -> StoredStackTransfer:
     """Name the set that is read. The transfer keeps the warnings, because a script may never see the plan."""
     transfer = replace(stored.transfer, set_id=backup.id, set_s=backup.time_s, warning="; ".join(warnings))
-    return replace(stored, transfer=replace(transfer, dumps_only=backup.dumps_only))
+    advice = older_advice(backup.older, is_rebuild=stored.is_rebuild)
+    return replace(stored, transfer=replace(transfer, dumps_only=backup.dumps_only), older_advice=advice)
 
 
 def volumes_request(
@@ -140,8 +142,7 @@ def with_parts_and_steps(
         for item in items
     )
     if backup:
-        images = {part.volume: backup.images.get(part.dumped_by, "") for part in backup.parts}
-        parts = tuple(replace(part, image=images.get(part.volume, "")) for part in parts)
+        parts = tuple(_with_source(part, backup) for part in parts)
     # A dump is loaded into a scratch volume first, unless the node has no real volume that a failed load could harm.
     items = [
         replace(item, scratch=scratch_name(stored.owner, f"data{number}"))
@@ -154,6 +155,13 @@ def with_parts_and_steps(
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
     has_builds = _has_builds(transfer, stack, backup)
     return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services, has_builds=has_builds)
+
+
+def _with_source(view: StackPartView, backup: BackupSet) -> StackPartView:
+    """Add to a part of a restore or drill the image that has dumped it, and its own backup if it has one."""
+    part = next(part for part in backup.parts if part.volume == view.volume)
+    view = replace(view, image=backup.images.get(part.dumped_by, ""))
+    return replace(view, set_id=part.taken.id, set_s=part.taken.time_s) if part.taken else view
 
 
 def _has_builds(transfer: StackTransfer, stack: CoveredStack, backup: BackupSet | None) -> bool:
@@ -177,7 +185,12 @@ def _databases(stack: CoveredStack) -> dict[str, Database]:
 
 def _recipes(stack: CoveredStack) -> dict[str, str]:
     """For each member that `x-skep.database` dumps, the recipe of its next dump."""
-    return {volume: RECIPES[database] for volume, database in _databases(stack).items() if database}
+    loaders = _loaders(stack)
+    return {
+        volume: SERVERS[database].recipe_for(dict(stack.services[loaders[volume]].env))
+        for volume, database in _databases(stack).items()
+        if database
+    }
 
 
 # --- Backups
@@ -274,6 +287,8 @@ def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup:
         if part.is_dump and part.volume in wanted and not loaders.get(part.volume)
     )
     refusals += _recipe_refusals(name, parts, stack)
+    if refusals and backup.older:
+        refusals.append(older_advice(backup.older, is_rebuild=bool(fill)))
     if refusals or not parts:
         volumes = listing([part.volume for part in backup.parts])
         raise RefusedError("\n".join(refusals) or f"stack {stack.name} has none of the volumes of {name}: {volumes}")
@@ -293,7 +308,7 @@ def _item_of(part: Part, backup: BackupSet, node_id: str) -> TransferItem:
     return TransferItem(
         part.volume,
         snapshot=part.snapshot,
-        snapshot_s=backup.time_s,
+        snapshot_s=backup.source_of(part).time_s,
         size_bytes=part.volume_bytes or part.size_bytes,
         is_dump=part.is_dump,
         target_id=node_id,
@@ -352,12 +367,24 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
             yield f"{name} runs {now}, but the backup was taken with {then}, in revision {backup.revision}"
 
 
+def other_repository_warnings(
+    stored: StoredStackTransfer, chosen: BackupSet, last_good: StackTransfer | None
+) -> Iterator[str]:
+    """Name the repository of the last good backup, if a restore of the newest data has found only older data."""
+    request = stored.request
+    assert request is not None
+    wants_newest = request.kind is not DRILL and not (request.set_id or request.at_s)
+    is_elsewhere = last_good is not None and last_good.repository != stored.transfer.repository
+    if wants_newest and last_good and is_elsewhere and last_good.set_s > chosen.oldest_s:
+        yield f"repository {last_good.repository} has a newer backup. To take it, add --from {last_good.repository}"
+
+
 def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:
     """What a restore does not bring back."""
     for item in (item for item in stored.items_by_volume.values() if item.is_dump):
         yield f"volume {item.volume} is recreated from the dump, and loses each database, user or setting not in it"
-    for name in (stack.services[part.service].name for part in stored.transfer.parts if part.recipe and part.service):
-        yield f"the superuser of {name} keeps its current password, and all other users get theirs from the dump"
+    for part in (part for part in stored.transfer.parts if part.recipe in KNOWN_RECIPES and part.service):
+        yield KNOWN_RECIPES[part.recipe].accounts_note.format(service=stack.services[part.service].name)
     yield from _outsiders(stack)
     yield "the restore changes no image and runs no job, such as a migration"
 

@@ -7,7 +7,7 @@ snapshot of another volume.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet
+from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
 from skep.model.restic import Listing
 from skep.model.sets import StackTransferRequest
@@ -40,8 +40,7 @@ def candidates(found: Listing, request: StackTransferRequest, stack: CoveredStac
     volumes = _volumes_of(stack, request.selected)
 
     def has_dump_of(backup: BackupSet, service: str) -> bool:
-        own = _volumes_of(stack, [service])
-        return service in backup.dumped_services or any(part.volume in own for part in backup.parts)
+        return any(_is_of(part, backup, stack, [service]) for part in backup.parts)
 
     def is_offered(dumps: BackupSet) -> bool:
         return bool(request.set_id) or all(has_dump_of(dumps, service) for service in request.selected)
@@ -53,6 +52,20 @@ def candidates(found: Listing, request: StackTransferRequest, stack: CoveredStac
 
     backups = sorted((*found.sets, *filter(is_offered, found.dumps)), key=lambda backup: backup.time_s)
     return replace(found, sets=tuple(map(as_candidate, backups)))
+
+
+def with_own_dumps(offered: Listing, stack: CoveredStack, services: Sequence[str]) -> Listing:
+    """Prepare the `candidates` for `newest.py`, which combines sets and dumps itself. Other services' dumps go."""
+    dumps = []
+    for backup in offered.dumps:
+        if parts := tuple(part for part in backup.parts if _is_of(part, backup, stack, services)):
+            dumps.append(replace(backup, parts=parts, selected=tuple(services)))
+    return replace(offered, sets=tuple(backup for backup in offered.sets if not backup.dumps_only), dumps=tuple(dumps))
+
+
+def _is_of(dump: Part, backup: BackupSet, stack: CoveredStack, services: Sequence[str]) -> bool:
+    """Whether a dump is of these services. Its volume tells that after a rename, and its service in another stack."""
+    return dump.dumped_by.removeprefix(f"{backup.stack}_") in services or dump.volume in _volumes_of(stack, services)
 
 
 def narrowed(stack: CoveredStack, backup: BackupSet, services: Sequence[str]) -> tuple[CoveredStack, BackupSet]:

@@ -50,6 +50,9 @@ HEALTHY_S = 300.0
 BUILDS_S = 300.0
 """How long a sealed backup waits for its builds, and so keeps a restore waiting. They are saved anyway."""
 
+_DUMP_STEPS = (StackStep.FETCH, StackStep.COPY, StackStep.LOAD, StackStep.VERIFY)
+"""The steps of a restore that fail if a dump or its image cannot be used."""
+
 LOCKED_TRIES = round(LOCKED_S / (60 + RETRY_S))
 """How often a job is repeated while the repository is locked. Each job waits a minute for the lock."""
 
@@ -303,7 +306,10 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         # The volumes have the restored data after all, so the restore counts as a success.
         stored = _warned(stored, f"it was too late to roll back: {error}")
         return replace(_with(stored, error="", failed_step=None, cause=None), outcome=None)
-    return _with(stored, error=f"{error.removesuffix('.')}. {_describe_volumes(volume_transfer)}")
+    sentences = [error.removesuffix("."), _describe_volumes(volume_transfer)]
+    if stored.older_advice and stored.outcome is TransferState.FAILED and stored.transfer.failed_step in _DUMP_STEPS:
+        sentences.append(stored.older_advice)
+    return _with(stored, error=". ".join(sentences))
 
 
 def _with_saved_dumps(stored: StoredStackTransfer) -> StoredStackTransfer:
