@@ -56,21 +56,25 @@ def test_a_path_of_a_node_is_lost_and_network_storage_is_not() -> None:
 
 OF_SET = "stack restore shop --from offsite --node NODE --at 5e7"
 OF_DUMP = "stack restore shop db --from offsite --at d0"
+UP_TO_DUMP = "stack restore shop --from offsite --node NODE --at d0"
+ELSEWHERE = {volume: replace(backup, repository="local") for volume, backup in GOOD.items()}
 ALONE = replace(GOOD["data"], stack="", snapshot="a1", created_s=950)
 
 
 @pytest.mark.parametrize(
     ("lost", "good", "commands"),
     [
-        ("data", GOOD, [OF_SET, OF_DUMP]),
-        ("uploads", GOOD, [OF_SET, OF_DUMP]),
+        ("data", GOOD, [UP_TO_DUMP]),
+        ("uploads", GOOD, [UP_TO_DUMP]),
+        ("uploads", {"uploads": GOOD["uploads"]}, [UP_TO_DUMP]),
+        ("data", ELSEWHERE, [OF_SET.replace("offsite", "local"), OF_DUMP]),
         ("data", {}, ["stack restore shop db --from offsite --node NODE --at d0"]),
         ("uploads", {}, []),
         ("data", GOOD | {"data": ALONE}, ["volume restore data --from offsite --node NODE --at a1"]),
         ("other", GOOD | {"other": ALONE}, ["volume restore other --from offsite --node NODE --at a1"]),
     ],
 )
-def test_a_newer_dump_follows_its_set(lost, good, commands) -> None:
+def test_one_command_takes_a_set_and_its_newer_dump(lost, good, commands) -> None:
     advice = with_backups(DOWN, [lost], good, NOW_S, newer_dumps=[DUMP]).advice
     assert re.findall("`skep (.*?) --wait`", advice) == commands
 

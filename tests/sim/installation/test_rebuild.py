@@ -199,20 +199,6 @@ def test_a_databases_files_need_their_version_or_the_flag(admin: Admin, capsys) 
     assert "Warning: shop_files may start empty" in "".join(capsys.readouterr())
 
 
-@pytest.mark.parametrize("keys", [{}, {"every": "5m"}], ids=["nightly", "frequent"])
-def test_a_rebuild_names_the_command_that_loads_a_newer_dump(admin: Admin, capsys, keys: dict[str, str]) -> None:
-    admin.write_shop({"x-skep": {"backup": {"to": REPOSITORY.name, **keys}}})
-    repository = admin.restic.repository
-    repository.snapshots.remove(repository.tagged(SEAL_TAG)[-1])
-    admin.rebuild()
-    assert admin.rows()["shop_data"] == ("first",)
-    [id] = re.findall(r"newer dump.*`skep stack restore shop db --at (\w+)`", "".join(capsys.readouterr()))
-    admin.post("/v1/installation/resume", {})
-    admin.post("/v1/stacks/shop/restore", {"services": ["db"], "setId": id, "force": True})
-    assert admin.run(admin.site.core.sets.get("shop", wait_s=600)).state == "succeeded"
-    assert admin.rows() == BACK | {"shop_uploads": ("first",)}
-
-
 def rename_cluster(admin: Admin) -> None:
     snapshots = admin.restic.repository.snapshots
     snapshots[:] = [replace(snapshot, hostname="other") for snapshot in snapshots]
@@ -431,7 +417,17 @@ def test_the_stack_that_serves_the_repository_comes_first(admin: Admin) -> None:
 def test_a_backed_up_stack_outside_the_folder_is_named(admin: Admin, capsys) -> None:
     shutil.rmtree(admin.folder.stacks_path / "shop")
     admin.rebuild()
-    assert "Stack shop has backups, but is not in the folder" in capsys.readouterr().out
+    assert re.search(r"Will not come back:\n  stack shop: it has backups", capsys.readouterr().out)
+
+
+def test_a_backed_up_volume_outside_the_folder_is_named(admin: Admin, capsys) -> None:
+    shutil.rmtree(admin.folder.stacks_path / "wiki")
+    admin.write("shop", top=BACKUP | {"volumes": {"data": {}}}, db=DB, files=WEB)
+    admin.rebuild()
+    plan = capsys.readouterr().out
+    lost = re.findall(r"volume (\w+): it has a backup", plan.partition("Will not come back:")[2])
+    assert lost == ["shop_uploads", "wiki_pages"]
+    assert "does not fill" not in plan
 
 
 def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> None:

@@ -69,11 +69,10 @@ def test_the_advice_keeps_the_promise_after_a_cut_at_any_step(lost: str, step: s
         await app.sim.clock.sleep(EVERY_S)
         await app.reach(step)
         cut_power(app, lost)
-        of_set, of_dump = await advised_restores(app, 45)
+        [advised] = await advised_restores(app, 45)
         [ages] = await app.core.backup_ages.all()
         assert ages.files.age_s > ages.dump.age_s
-        await restore(app, of_set)
-        await restore(app, of_dump)
+        assert "the newest rows may lack their files" in await restore(app, advised)
         check_promise(app, ages)
 
     with_application(test, overview=True)()
@@ -83,19 +82,65 @@ def test_the_dump_of_a_failed_backup_outlasts_the_restore_of_a_set() -> None:
     async def test(app: Application) -> None:
         await app.let_machines_stay_dead()
         await app.open()
-        await app.back_up_and_go_on()
+        complete = await app.back_up_and_go_on()
         await app.start(BACKUP)
         await app.reach("volumes:first-backup")
         cut_power(app, UPLOADS)
         assert (await app.result()).state == "failed"
-        of_set, of_dump = await advised_restores(app, 45)
+        [advised] = await advised_restores(app, 45)
         [ages] = await app.core.backup_ages.all()
-        assert f"restore shop db --at {of_dump['set_id']}" in await restore(app, of_set)
+        assert f"use --at {advised['set_id']}" in await restore(app, advised | {"set_id": complete.set_id})
+        assert app.content(DATA).rows[-1] < app.late_row
         await app.do(BACKUP)
         await app.sim.clock.sleep(120)
         assert not app.core.sets.records.of(app.name).newer_dumps
-        await restore(app, of_dump)
+        await restore(app, {"selected": ("db",), "set_id": advised["set_id"]})
         check_promise(app, ages)
+
+    with_application(test, overview=True)()
+
+
+async def lose_database_after_a_dump(app: Application) -> dict[str, object]:
+    """Returns the restore that status advises."""
+    await app.let_machines_stay_dead()
+    await app.open()
+    await app.back_up_and_go_on()
+    await app.start(BACKUP, never_stops=True)
+    assert (await app.result()).dumps_only
+    cut_power(app, DATA)
+    [advised] = await advised_restores(app, 45)
+    return advised
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("selected", [(), ("db",), ("db", "web")])
+@pytest.mark.parametrize("names_dump", [True, False])
+def test_a_lost_host_gets_the_newest_dump_as_its_plan_says(selected: tuple[str, ...], names_dump: bool) -> None:
+    async def test(app: Application) -> None:
+        advised = await lose_database_after_a_dump(app)
+        fields = advised | {"selected": selected}
+        plan = await app.plan(RESTORE, **(fields if names_dump else fields | {"set_id": ""}))
+        await restore(app, fields | {"set_id": plan.set_id})  # as the command does after its question
+        assert app.late_row in app.content(DATA).rows
+        assert (app.late_row in app.content(UPLOADS).rows) == (selected == ("db",))
+
+    with_application(test, overview=True)()
+
+
+@pytest.mark.slow
+def test_a_dump_that_does_not_load_names_the_older_choice() -> None:
+    async def test(app: Application) -> None:
+        advised = await lose_database_after_a_dump(app)
+        app.databases.failures["load"] = (1, "unexpected end of file")
+        await app.start(RESTORE, force=True, **advised)
+        failed = await app.result()
+        assert failed.state == "failed"
+        assert not app.serving(DATA)
+        app.databases.failures.clear()
+        [older] = re.findall(r"For the backup before that, use --at (\w+)", failed.error)
+        await restore(app, advised | {"set_id": older})
+        assert app.content(DATA).rows
+        assert app.late_row not in app.content(DATA).rows
 
     with_application(test, overview=True)()
 
