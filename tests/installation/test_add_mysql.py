@@ -7,6 +7,7 @@ import pytest
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.spec import StackSpec
 from skep.planner.backups.policy_checks import ClusterFacts
+from skep.planner.sets.policy_checks import set_faults
 from tests.installation.projects import Site
 
 WORDPRESS = """
