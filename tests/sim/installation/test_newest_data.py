@@ -125,6 +125,7 @@ def advised_restore(admin: Admin) -> StackTransferRequest:
     """Cut the power of the database's host, and read the one command that the status gives."""
     [host] = (host for host in admin.engines if writers(host, DATA))
     admin.in_world(host.halt)
+    admin.engines.remove(host)
     wait(admin, 90)
     advice = " ".join(problem.advice for problem in admin.run(admin.site.core.status.problems()))
     [command] = set(re.findall(r"`skep stack restore (.*?) --wait`", advice))

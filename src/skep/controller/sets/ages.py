@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.clusters.topology import Topology
@@ -16,6 +16,7 @@ from skep.model.volume_views import StackBackupAges
 from skep.model.volumes import Pin
 from skep.planner.backups.members import members_of
 from skep.planner.sets.ages import backup_ages, saved_times_s, with_unsaved_databases
+from skep.planner.sets.frequent_problems import last_miss
 from skep.planner.sets.gaps import data_on_nodes
 from skep.ports import Clock
 from skep.store.documents import spec_of
@@ -73,4 +74,4 @@ class BackupAgeReader:
             data = members_of(stack, None, specs, pins)
             of_stack = saved_times_s(self.stacks.of(stack), cluster)
             if ages := backup_ages(stack, data, on_nodes, of_stack, of_volumes, self.clock.wall_s()):
-                yield ages
+                yield replace(ages, miss=last_miss(self.stacks.of(stack)))

@@ -482,7 +482,7 @@ def _data_for_lost_host(
 def _listing_error(repository: str, failure: JobFailure) -> Exception:
     """The error for a repository that cannot be listed. Its class tells the caller whether a retry may help."""
     message = f"cannot read repository {repository}: {failure.message}"
-    if failure.cause in (Cause.UNREACHABLE, Cause.OTHER):
+    if failure.cause in (Cause.UNREACHABLE, Cause.READ_FAILED, Cause.OTHER):
         return UnavailableError(message)
     if failure.cause is Cause.NO_REPOSITORY:
         return NotFoundError(message)

@@ -15,7 +15,7 @@ Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the sta
   `recipes.py` has skep's own commands for `x-skep.database`.
 - The backups of `every`: `frequent.py` has their times, and `frequent_problems.py` their alert.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
-  which snapshots are forgotten.
+  which snapshots are forgotten. `shrunk_dumps.py` notices an emptied database, and keeps its last good backup.
 - For users: `reports.py` words steps and events, `problems.py` failures, `policy_checks.py` the effects of a new
   policy, and `gaps.py` what no backup brings back.
 

@@ -82,7 +82,7 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
     others = [backup for backup in sets_of(listing, chosen.cluster, chosen.stack) if is_taken_by(backup, at_s)]
     broken = [unusable_text(backup) for backup in others if backup.time_s > chosen.oldest_s and not backup.is_whole]
     if listing.unread:
-        broken.append(f"restic cannot read {listing.unread} of the repository's snapshots, so a newer backup may exist")
+        broken.append(f"{listing.unread_text}, so a newer backup may exist")
     last_by_origin = {backup.origin: backup for backup in others if backup.is_whole}
     return broken + [
         f"this skips the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "

@@ -19,14 +19,12 @@ from skep.model.durations import duration_text
 from skep.model.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
 from skep.model.sets import (
     Proof,
-    StackPartView,
     StackStep,
     StackTransfer,
     StackTransferKind,
     StoredStackTransfer,
     StoredStep,
 )
-from skep.model.sizes import size_text
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
@@ -71,7 +69,6 @@ class StackTransferFacts:
     leftovers: None while the clean-up goes on, and then a warning or "".
     copy_may_write: the clean-up must wait, because a copy might still write a real volume.
     error: why nothing could be observed.
-    last_dumps: by volume, the stack's last good dump.
     last_good: the stack's last good backup.
     """
 
@@ -87,7 +84,6 @@ class StackTransferFacts:
     leftovers: str | None = None
     copy_may_write: bool = False
     error: str = ""
-    last_dumps: Mapping[str, StackPartView] = field(default_factory=dict)
     last_good: StackTransfer | None = None
 
 
@@ -595,7 +591,6 @@ def _after_success(
             return _step_failed(stored, step, f"the saved dump of {step.service} is empty", facts)
         item = replace(stored.items_by_volume[step.volume], snapshot=outcome.id, size_bytes=outcome.size_bytes)
         stored = _with_item(stored, replace(item, uploaded_bytes=outcome.added_bytes))
-        stored = _warned(stored, _shrunk_dump(stored, step.volume, facts.last_dumps.get(step.volume)))
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
     if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
@@ -614,18 +609,6 @@ def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) ->
     parts = stored.transfer.parts
     counted = (replace(part, contents=report.contents) if part.volume == step.volume else part for part in parts)
     return _with(stored, parts=tuple(counted))
-
-
-def _shrunk_dump(stored: StoredStackTransfer, volume: str, last: StackPartView | None) -> str:
-    """The warning for a dump of less than half the size of the `last` one, or "". Only those of one recipe compare."""
-    stack = stored.transfer.stack
-    new = next(part for part in stored.transfer.parts if part.volume == volume)
-    if last is None or last.recipe != new.recipe or 2 * (new.size_bytes or 0) >= (last.size_bytes or 0):
-        return ""
-    return (
-        f"{stack}_{new.service} may have lost data: its dump has {size_text(new.size_bytes or 0)}, and the last one "
-        f"had {size_text(last.size_bytes or 0)}. `skep stack backups {stack}` lists the earlier backups"
-    )
 
 
 def _after_failure(
