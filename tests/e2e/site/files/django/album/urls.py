@@ -24,11 +24,20 @@ def state(request):
         {
             "release": RELEASE,
             "user": os.getuid(),
-            "migrations": MigrationRecorder.Migration.objects.filter(app="album").count(),
+            "migrations": migrations(),
             "photos": {Path(row.file.name).name: Path(row.file.path).read_text() for row in Photo.objects.all()},
             "latest": cache.get("latest"),
         }
     )
+
+
+def rows(request):
+    names = [Path(row.file.name).name for row in Photo.objects.all()]
+    return JsonResponse({"release": RELEASE, "migrations": migrations(), "rows": names})
+
+
+def migrations():
+    return MigrationRecorder.Migration.objects.filter(app="album").count()
 
 
 @require_POST
@@ -38,4 +47,4 @@ def upload(request, name):
     return release(request)
 
 
-urlpatterns = [path("", state), path("release", release), path("photos/<slug:name>", upload)]
+urlpatterns = [path("", state), path("release", release), path("rows", rows), path("photos/<slug:name>", upload)]
