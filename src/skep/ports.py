@@ -393,7 +393,8 @@ class Process(Protocol):
     async def hang_up(self) -> bool:
         """Send SIGHUP if the command has a terminal, as sshd does. Returns whether the command is seen to have ended.
 
-        Call it after disconnecting, which closes the input of any other command. Raises no SkepError.
+        Call it after disconnecting, which closes the input of any other command. If that input had begun and not
+        ended, the command got SIGHUP before the disconnect. Raises no SkepError.
         """
 
 

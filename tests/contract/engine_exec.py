@@ -35,3 +35,21 @@ async def a_command_keeps_writing_after_its_input_ends(bed: Bed) -> None:
         assert (stdout == data, stderr, result) == (True, b"done\n", ExecResult(3))
     finally:
         await engine.remove_container(container)
+
+
+async def a_disconnect_never_passes_for_the_end_of_the_input(bed: Bed) -> None:
+    engine = bed.worker
+    assert isinstance(engine, RunsCommands)
+    container = await engine.create_container(name(), body(name(), NetworkDisabled=True))
+    try:
+        await engine.start_container(container)
+        async with asyncio.timeout(WITHIN_S):
+            async with engine.exec(container, ExecRequest(("sh", "-c", "cat && touch /whole"), stdin=True)) as process:
+                await process.write(b"half")
+                assert await process.read() == (STDOUT, b"half")
+            while not await process.hang_up():
+                pass
+            async with engine.exec(container, ExecRequest(("test", "-e", "/whole"))) as process:
+                assert await communicate(process) == (b"", b"", ExecResult(1))
+    finally:
+        await engine.remove_container(container)

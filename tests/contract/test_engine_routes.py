@@ -42,6 +42,7 @@ CHECKS: list[Check] = [
     engine_containers.what_is_missing_is_named,
     engine_local.events_begin_with_a_sign_and_tell_what_happens_after_it,
     engine_exec.a_command_keeps_writing_after_its_input_ends,
+    engine_exec.a_disconnect_never_passes_for_the_end_of_the_input,
     an_image_goes_out_and_in,
     many_calls_go_side_by_side,
 ]

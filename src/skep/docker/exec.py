@@ -29,7 +29,7 @@ HANG_UP_S = 10.0
 """The timeout for a hang-up. Its client may be waiting for an error, which is often that the node is gone."""
 
 MARK = "SKEP_SESSION"
-"""A variable that identifies a terminal's command in its container, where the engine's PID means nothing."""
+"""A variable that identifies a command in its container, where the engine's PID means nothing."""
 
 _HANG_UP = """
 for process in /proc/[0-9]*; do
@@ -70,8 +70,8 @@ class _Container(msgspec.Struct, rename="pascal"):
 
 @asynccontextmanager
 async def run_exec(http: Connection, container: str, request: ExecRequest) -> AsyncIterator["DockerProcess"]:
-    """Start the command. Leaving the block disconnects from it, but does not stop it."""
-    mark = f"{MARK}={secrets.token_hex(8)}" if request.tty else ""
+    """Start the command. Leaving the block disconnects from it, and stops it only if its input is unfinished."""
+    mark = f"{MARK}={secrets.token_hex(8)}" if request.tty or request.stdin else ""
     what = f"exec in container {container[:12]}"
     has_size = request.tty and request.rows and request.columns
     terminal: JsonObject = {"Tty": request.tty, "ConsoleSize": [request.rows, request.columns] if has_size else None}
@@ -90,7 +90,7 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
     )
     path = f"exec/{quote(created.id, safe='')}"
     stream = await http.upgrade(what, f"{path}/start", terminal)
-    process = DockerProcess(http, stream, container, path, request.user, mark)
+    process = DockerProcess(http, stream, container, path, request, mark)
     saving = asyncio.create_task(process.save_last_output())
     try:
         if has_size:
@@ -100,27 +100,38 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
         with closing(stream):
             saving.cancel()
             await asyncio.wait([saving])
+            if process.has_unfinished_input:
+                # The engine passes a disconnect on as the input's normal end, so `psql -1` would commit half a file.
+                await process.hang_up()
 
 
 class DockerProcess:
     """A started exec. `path` is its path in the Engine API.
 
-    `mark` is the environment variable by which a hang-up finds the command. Only a command with a terminal has one.
+    `mark` is the environment variable by which a hang-up finds the command.
     """
 
-    def __init__(self, http: Connection, stream: RawStream, container: str, path: str, user: str, mark: str) -> None:
+    def __init__(
+        self, http: Connection, stream: RawStream, container: str, path: str, request: ExecRequest, mark: str
+    ) -> None:
         self._http = http
         self._stream = stream
         self._container = container
         self._path = path
-        self._user = user
+        self._user = request.user
         self._mark = mark
-        self._tty = bool(mark)
+        self._tty = request.tty
         self._channel = STDOUT
         self._frame_left = 0
         self._last_input = b""
+        self._has_input_ended = False
         self._has_output = False
         self._start_failure: ExecResult | None = None
+
+    @property
+    def has_unfinished_input(self) -> bool:
+        """Whether a command without a terminal has got a part of its input, and not its end."""
+        return not self._tty and bool(self._last_input) and not self._has_input_ended
 
     async def read(self) -> tuple[int, bytes] | None:
         try:
@@ -202,6 +213,7 @@ class DockerProcess:
 
         A terminal gets Ctrl-D, because a half-close would end its output too. An unfinished line takes two.
         """
+        self._has_input_ended = True
         if self._tty:
             await self.write(CTRL_D if self._last_input in b"\r\n" else 2 * CTRL_D)
         else:
@@ -231,7 +243,7 @@ class DockerProcess:
     async def hang_up(self) -> bool:
         with suppress(SkepError, TimeoutError):
             async with asyncio.timeout(HANG_UP_S):
-                state = await self._inspect() if self._tty else None
+                state = await self._inspect() if self._tty or self.has_unfinished_input else None
                 if state and state.running:
                     request = ExecRequest(("sh", "-c", _HANG_UP, "sh", self._mark, str(state.pid)), user=self._user)
                     async with run_exec(self._http, self._container, request) as signalling:
