@@ -65,7 +65,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     swarm.exec("shop_web", "rm", "/uploads/logo.png")
     with chdir(swarm.folder):
         assert "Its x-skep.load reads it from stdin" in follow("Download a file or a dump")
-    assert (swarm.folder / "logo.png").read_text() == "saved\n"
+    assert (swarm.folder.parent / "logo.png").read_text() == "saved\n"
 
     shop.services["db"]["x-skep"]["verify"], policy["backup"]["drill"] = "exit 3", "@every 20s"
     shop.deploy()

@@ -52,12 +52,15 @@ def exec_command(
 
     The exit code is the command's own, 126 if it cannot start, 127 if it is not found, and 125 if skep fails.
 
+    psql and mysql take half a file for a whole one, and exit 0. pg_restore -1 loads all or nothing. docs/load.md has
+    safe commands for dumps, tables and files.
+
     \b
     Examples:
       skep exec shop web
       skep exec -u root -w /etc shop web.3 -- ls -l
-      skep exec shop db -- pg_dump shop > shop.sql
-      skep exec shop_db -- psql shop < shop.sql
+      skep exec shop db -- pg_dump -U postgres -Fc -t prices shop > prices.dump
+      skep exec shop_db -- pg_restore -U postgres -1 -d shop < prices.dump
     """
     if tty and no_tty:
         raise CommandError("--tty and --no-tty cannot be combined")
