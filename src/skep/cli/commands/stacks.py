@@ -202,8 +202,9 @@ def rm(
 ) -> None:
     """Delete stacks, but keep their volumes.
 
-    Removes the services, then the networks, configs and secrets. To leave a stack running, use `skep stack free`.
-    Aliases: remove, down.
+    Removes the services, then the networks, configs and secrets. Names the volumes and backups that stay. In an
+    installation, delete the stack's folder too, or the next deploy brings it back. To leave a stack running, use
+    `skep stack free`. Aliases: remove, down.
 
     \b
     Examples:

@@ -29,7 +29,7 @@ from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
 from skep.model.remarks import as_notes
-from skep.model.spec import Key, Kind, Spec, StackSpec
+from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views import (
     ApplyOptions,
@@ -40,10 +40,11 @@ from skep.model.views import (
     StackPlanView,
     StackTotalsView,
 )
+from skep.planner.stacks import removal
 from skep.planner.stacks.risks import Judgement
 from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
-from skep.store.documents import SpecDocument
+from skep.store.documents import SpecDocument, spec_of
 
 STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps its volumes"
 
@@ -223,7 +224,8 @@ class StackKind(KindHandler):
         await self._parts.observations.erase_freed(key)
         if self._reconciler is not None:
             await self._reconciler.free_workloads(key)
-        return ChangeView(str(key), "freed", document.generation, rotated=rotated_objects(document))
+        remarks = as_notes(removal.folder_notes(self._catalog.site(), key.name))
+        return ChangeView(str(key), "freed", document.generation, rotated=rotated_objects(document), remarks=remarks)
 
     # --- Plans
 
@@ -238,9 +240,23 @@ class StackKind(KindHandler):
     async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
         members = [one for one in (await self._status.view(document.key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
-        notes = (STACK_REMOVED, *await self._kept_volumes(document.key))
+        notes = (STACK_REMOVED, *await self._kept_volumes(document.key), *await self._remains(document))
         stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), remarks=as_notes(notes))
         return PlanView(str(document.key), "removed", stack=stack)
+
+    async def _remains(self, document: SpecDocument) -> list[str]:
+        """Return the notes on the named volumes, the backups and the folder that the stack's deletion leaves."""
+        name = document.key.name
+        own: list[WorkloadSpec] = []
+        others: list[WorkloadSpec] = []
+        for workload in await self._catalog.list(Kind.WORKLOAD):
+            if not workload.fault and isinstance(spec := spec_of(workload.spec), WorkloadSpec):
+                (own if workload.owner and workload.owner.stack == name else others).append(spec)
+        return [
+            *removal.volume_notes(own, others),
+            *removal.backup_notes(self._undone_jobs.records.of(name), own),
+            *removal.folder_notes(self._catalog.site(), name),
+        ]
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:
         """Return a note for each anonymous volume that the stack's deletion keeps."""

@@ -1,0 +1,52 @@
+"""Says what remains of a stack that is deleted or freed: its folder, its volumes and its backups."""
+
+from collections.abc import Iterator, Sequence
+
+from skep.model import suggest
+from skep.model.folder import STACKS
+from skep.model.sets import StackTransferRecord
+from skep.model.spec import WorkloadSpec
+from skep.model.suggest import SiteKind
+from skep.model.transfers import TransferState
+from skep.planner.backups.records import mounted
+
+
+def folder_notes(site: SiteKind, stack: str) -> Iterator[str]:
+    """Name the folder from which an installation would deploy the stack again. The server cannot see if it exists."""
+    folder = f"{STACKS}/{stack}"
+    if site is SiteKind.GIT:
+        yield (
+            f"if the branch still has the folder {folder}, delete it and push. Otherwise a change in it, or "
+            f"`{suggest.deploy(site)}`, deploys the stack again"
+        )
+    elif site.is_installed:
+        yield f"if you still have the folder {folder}, delete it. Otherwise `{suggest.deploy(site)}` revives the stack"
+
+
+def volume_notes(own: Sequence[WorkloadSpec], others: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Name the volumes of the stack's workloads. No command is offered for one that the `others` use."""
+    volumes = {volume for spec in own for volume in mounted(spec)}
+    shared = volumes & {volume for spec in others for volume in mounted(spec)}
+    if unused := sorted(volumes - shared):
+        name = "VOLUME" if unused[1:] else unused[0]
+        yield (
+            f"volumes that stay: {', '.join(unused)}. `skep volume ls` shows their nodes, and "
+            f"`skep volume rm {name}` deletes the data"
+        )
+    if shared:
+        yield f"volumes that stay, and that other services use: {', '.join(sorted(shared))}"
+
+
+def backup_notes(record: StackTransferRecord, own: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Name the repositories that have the stack's backups, and the volumes that have backups of their own."""
+    saved = (transfer for transfer in record.transfers if transfer.state is TransferState.SUCCEEDED)
+    repositories = {transfer.repository for transfer in saved if not transfer.source_stack}
+    repositories.update(found.repository for found in (record.last_good, *record.newer_dumps) if found)
+    deletion = "To delete them, see docs/reference/backup-format.md#snapshots"
+    if repositories:
+        yield (
+            f"its backups stay in {', '.join(sorted(repositories))}, and never expire. "
+            f"`skep stack backups {record.stack}` lists them. {deletion}"
+        )
+    for volume in sorted({mount.source for spec in own for mount in spec.mounts if mount.backup}):
+        yield f"the backups of volume {volume} stay too. `skep volume history {volume}` lists them"
