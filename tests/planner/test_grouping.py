@@ -94,8 +94,8 @@ def test_a_lead_with_an_outage_comes_first_and_tells_its_parts() -> None:
     in_dns = suspecting(replace(DEAD, advice="Point DNS at h1."), RootFault.NODE_DOWN, "prod/h2")
     first, *_ = by_urgency(grouped([replace(DISK, since_s=1), HOST, DB, REDIS, BACKUP, in_dns], FACTS).values())
     assert first.outage == "shop.test does not answer"
+    assert first.advice.startswith("Point DNS at h1.")
     assert first.effects == (
-        "Point DNS at h1.",
         "db, redis cannot start without their data",
         "stack/shop: BackupFailed (no luck)",
     )

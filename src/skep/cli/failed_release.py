@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.domain_lines import domains
+from skep.cli.domain_lines import Domain, domains
 from skep.cli.errors import CommandError
 from skep.cli.output import plain
 from skep.cli.tables import View, rollback_detail
@@ -13,6 +13,9 @@ from skep.model import suggest
 
 HISTORY_TIMEOUT_S = 2.0
 """The history only adds to a report, so it must not hold that report up."""
+
+_CANNOT_START = frozenset({"ImagePullFailed", "Unplaceable", "WaitingForVolume", "WaitingForMaintenance"})
+"""The reasons of a service that is down whatever its data is."""
 
 
 def aftermath(
@@ -27,20 +30,35 @@ def aftermath(
         is_undone = bool(rollback_detail(stack))
         if "DeployHeld" in reasons or not (is_undone or "DeployFailed" in reasons):
             continue
+        found: Sequence[Domain] = ()
+        if names_domains or _has_ways_out(stack):
+            try:  # the result in a workload's view may be older than the release
+                found = domains(with_new_probes(client, _workloads(stack, views)))
+            except CommandError as error:
+                yield plain(f"Could not check whether the domains answer: {error}")
         if names_domains:
-            workloads = (views.get(f"workload/{member['id']}", {}) for member in stack["members"])
-            yield from _domain_lines(client, workloads, "After the rollback" if is_undone else "Now")
-        if not is_undone:
+            when = "After the rollback" if is_undone else "Now"
+            yield from (plain(f"{when}, {domain.name} {domain.result}.") for domain in found)
+        if any(domain.is_down for domain in found) and (ways := ways_out(stack, views)):
+            yield from ways
+        elif not is_undone:
             yield from ways_back(client, [stack])
 
 
-def _domain_lines(client: Client, workloads: Iterable[View], when: str) -> list[str]:
-    """A line for each domain, from a new probe. The one in the workload's view may be older than the release."""
-    try:
-        probed = with_new_probes(client, workloads)
-    except CommandError as error:
-        return [plain(f"Could not check whether the domains answer: {error}")]
-    return [plain(f"{when}, {domain.name} {domain.result}.") for domain in domains(probed)]
+def _workloads(stack: View, views: Mapping[str, View]) -> list[View]:
+    return [views.get(f"workload/{member['id']}", {}) for member in stack["members"]]
+
+
+def _has_ways_out(stack: View) -> bool:
+    return bool((stack.get("deploy") or {}).get("waysOut"))  # an older server sends none
+
+
+def ways_out(stack: View, views: Mapping[str, View]) -> list[str]:
+    """The advice for a stack whose domain is down, if its old version runs on the data of a later release."""
+    reasons = {condition["reason"] for view in _workloads(stack, views) for condition in view.get("conditions", ())}
+    if not _has_ways_out(stack) or reasons & _CANNOT_START:
+        return []
+    return [plain(sentence) for sentence in stack["deploy"]["waysOut"]]
 
 
 def ways_back(client: Client, stacks: Iterable[View]) -> Iterator[str]:

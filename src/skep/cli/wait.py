@@ -18,7 +18,7 @@ from typing import Any, Protocol
 from skep.cli.board import STATUS, Board, active_board
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError, StaleAnswerError
-from skep.cli.failed_release import aftermath, ways_back
+from skep.cli.failed_release import aftermath, ways_back, ways_out
 from skep.cli.last_output import last_outputs
 from skep.cli.output import Table, localised, plain, tell
 from skep.cli.polling import POLL_S, poll, reject_stale
@@ -281,7 +281,8 @@ def wait_for(
                 raise _failed_wait(client, wanted, views, lines, narrator, names_domains=names_domains)
             if urls.is_late:
                 late_views = [views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending]
-                raise CommandError("\n".join([urls.failure(), *ways_back(client, late_views)]))
+                advice = (line for view in late_views for line in ways_out(view, views) or ways_back(client, [view]))
+                raise CommandError("\n".join([urls.failure(), *advice]))
         else:
             raise _late_wait(client, wanted, views, lines, timeout_s)
     for warning in (*urls.unprobed, *(urls.unseen if names_domains else ())):

@@ -70,6 +70,7 @@ class DeployView:
     `serving`: the services that are still watched, and whose domains have answered since their rollout.
     `restored`: the failed services whose old containers were never replaced, and that have their previous specs again.
     After a failure, `cannotUndo` says why skep has not rolled it back, and `backupNote` names the backup to return to.
+    `waysOut` is the advice for a domain that is down, while an old version runs on the data of a later release.
     """
 
     backup_id: str = ""
@@ -79,6 +80,7 @@ class DeployView:
     restored: tuple[str, ...] = ()
     cannot_undo: str = ""
     backup_note: str = ""
+    ways_out: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

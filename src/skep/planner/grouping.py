@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.builds import BUILD_PREFIX
+from skep.model.domains import PROXY_NETWORK
 from skep.model.overview import Attention, DiskSummary, ProblemView, RootFault, ServiceSummary, Suspect
 from skep.model.state import VolumeTrouble
 from skep.model.swarm_errors import is_out_of_space
@@ -22,6 +23,9 @@ NOTICE_S = 120.0
 _RANKS = {attention: number for number, attention in enumerate(Attention)}
 _BROKEN = frozenset({"CrashLooping", "RevisionFailed", "RolloutFailed", "DeployFailed", "ProgressDeadlineExceeded"})
 _MISSED_BACKUPS = frozenset({"BackupFailed", "BackupOverdue", "FrequentBackupOverdue"})
+_EXITS = frozenset({"CrashLooping", "RetriesExhausted", "ServerExited", "Repairing", "Failed", "RunFailed"})
+"""The ways in which a service or job fails that cannot reach its database."""
+
 _NEVER_PARTS = frozenset({"RestoreFailed", "RepositoryDamaged"})
 """Warnings about data that may share the evidence of a failed backup."""
 
@@ -36,13 +40,14 @@ class Circumstances:
     down: the pinned volumes of each node that is down, by its ID.
     disks: the measured disks, by the ID of their node.
     waits: by workload, its wait for volumes whose node is gone.
-    services: the workloads that have a problem, by name.
+    services: the workloads that have a problem, by name. `networks` are theirs.
     """
 
     down: Mapping[str, Sequence[str]] = field(default_factory=dict)
     disks: Mapping[str, DiskSummary] = field(default_factory=dict)
     waits: Mapping[str, VolumeTrouble] = field(default_factory=dict)
     services: Mapping[str, ServiceSummary] = field(default_factory=dict)
+    networks: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,8 +82,9 @@ def _links_to_causes(problems: Sequence[ProblemView], facts: Circumstances) -> d
     """Link each problem to the first of its suspects that another problem confirms."""
     causes = {fault: problem for problem in reversed(problems) for fault in _confirmed_by(problem, facts)}
     links: dict[str, _Link] = {}
+    lost = [name for problem in problems for name in _lost_services(problem, facts)]
     for problem in problems:
-        for suspect in _suspects(problem, facts):
+        for suspect in (*_suspects(problem, facts), *_lost_neighbours(problem, lost, facts)):
             cause = causes.get(suspect)
             if cause and _can_explain(cause, problem, suspect.fault):
                 links.setdefault(problem.id, _Link(problem, cause, suspect.fault))
@@ -88,7 +94,8 @@ def _links_to_causes(problems: Sequence[ProblemView], facts: Circumstances) -> d
 def _can_explain(cause: ProblemView, problem: ProblemView, fault: RootFault) -> bool:
     if cause.reason == problem.reason or _RANKS[cause.attention] > _RANKS[problem.attention]:
         return False
-    must_be_later = fault is RootFault.NO_DATA or problem.reason == "RequestsFailing"
+    is_guess = problem.reason == "RequestsFailing" or (problem.reason in _EXITS and fault is RootFault.NO_REPLICA)
+    must_be_later = fault is RootFault.NO_DATA or is_guess
     return not must_be_later or problem.since_s >= cause.since_s - NOTICE_S
 
 
@@ -163,6 +170,27 @@ def _dead_mates(name: str, facts: Circumstances) -> list[str]:
     return sorted(mate.id for mate in mates if mate.mode != "job" and mate.desired and not mate.ready)
 
 
+def _lost_services(problem: ProblemView, facts: Circumstances) -> list[str]:
+    """The services that have no ready replica because of this problem, if that is a dead node or a wait for one."""
+    is_dead_node = _is_main(problem) and problem.kind == "node" and problem.subject in facts.down
+    names = problem.services if is_dead_node or _wait_of(problem, facts) else ()
+    return [name for name in names if name in facts.services and not facts.services[name].ready]
+
+
+def _lost_neighbours(problem: ProblemView, lost: Sequence[str], facts: Circumstances) -> Iterator[Suspect]:
+    """The `lost` services that a failing service may need: those of its stack, and those on its networks."""
+    if problem.reason not in _EXITS:
+        return
+    for name in problem.services:
+        own = facts.services.get(name)
+        networks = {*facts.networks.get(name, ())} - {PROXY_NETWORK}
+        for other in (facts.services[other] for other in lost if other != name):
+            is_mate = bool(own and own.stack and own.stack == other.stack)
+            shares_network = not networks.isdisjoint(facts.networks.get(other.id, ()))
+            if is_mate or (shares_network and other.cluster == problem.cluster):
+                yield Suspect(RootFault.NO_REPLICA, other.id)
+
+
 def _suspects_of_wait(wait: VolumeTrouble, cluster: str, facts: Circumstances) -> Iterator[Suspect]:
     for node, volumes in facts.down.items():
         if node.startswith(f"{cluster}/") and {*wait.stranded} <= {*volumes}:
@@ -199,10 +227,11 @@ def _summed_up(lead: ProblemView, links: Sequence[_Link]) -> ProblemView:
     """The lead with the dead domains of its parts, and a sentence for all else that they add."""
     dead = sorted({name for link in links for name in link.part.domains})
     waiting = sorted(link.part.name for link in links if link.part.reason == "WaitingForVolume")
-    # A domain that leads to a dead host needs a step of its own.
+    # A domain that leads to a dead host needs a step of its own. It comes first: until then, no restore helps.
     steps = dict.fromkeys(link.part.advice for link in links if link.part.domains and link.fault is RootFault.NODE_DOWN)
-    effects = [*steps, _wait_text(waiting), *_other_effects(lead, links)]
-    return replace(lead, outage=no_answer(dead) if dead else "", effects=tuple(filter(None, effects)))
+    advice = " Then: ".join(filter(None, (" ".join(steps), lead.advice)))
+    effects = [_wait_text(waiting), *_other_effects(lead, links)]
+    return replace(lead, advice=advice, outage=no_answer(dead) if dead else "", effects=tuple(filter(None, effects)))
 
 
 def _wait_text(services: list[str]) -> str:

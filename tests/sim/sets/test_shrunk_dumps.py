@@ -90,9 +90,10 @@ def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> 
         set_id, repository = ADVISED.search(text_of(message)).groups()
         assert f"The last good backup is {set_id}" in text_of(message)
 
-        for _ in range(6):
+        for _ in range(3):
             await app.restart()
-            await pass_time(app, 1.1 * DAY_S)
+            await pass_time(app, 2.3 * DAY_S)
+        await scheduled_backup(app, EMPTY)
         assert messages(app) == [message]
         assert "DumpShrunk" not in await app.problems(0)
         assert set_id not in [transfer.set_id[:8] for transfer in app.core.sets.records.of("shop").transfers]

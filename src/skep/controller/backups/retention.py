@@ -74,7 +74,7 @@ class Retentions:
         listing = await self.jobs.run(self._renamed(order), limit_s)
         assert isinstance(listing, Listing | JobFailure)
         if isinstance(listing, Listing) and listing.unread:  # if one is a seal, its parts look abandoned
-            return JobFailure(Cause.OTHER, f"restic cannot read {listing.unread} of the repository's snapshots")
+            return JobFailure(Cause.OTHER, listing.unread_text)
         return listing
 
     async def _forget(

@@ -689,13 +689,13 @@ class StackReconciler:
         cluster, facts = await self._last_facts(document, record)
         view = replace(key_view(document, record, None, now, self._errors.get(document.key, "")), cluster=cluster)
         counts = {name: spec.count for name, spec in wanted_workloads(document.spec, cluster).items()}
-        deploy = deploy_view(await self._stored_deploy(document), facts, self._workloads.transfers(document.key.name))
+        deploy = deploy_view(await self._as_stored(document), facts, self._workloads.transfers(document.key.name))
         return with_services(replace(view, deploy=deploy), facts, plan_stack(facts, now.wall_s), counts)
 
-    async def _stored_deploy(self, document: SpecDocument) -> Deploy:
-        """The document's deploy as it is stored now. A request for a fresh view reads it before the reconcile."""
+    async def _as_stored(self, document: SpecDocument) -> SpecDocument:
+        """The document with its deploy as stored now. A request for a fresh view reads it before the reconcile."""
         stored = await self._catalog.get(document.key)
-        return current_deploy(stored if stored and stored.generation == document.generation else document)
+        return stored if stored and stored.generation == document.generation else document
 
     async def redeploy_reasons(self, document: SpecDocument) -> tuple[str, ...]:
         """The reasons why deploying the stored spec again would change something."""

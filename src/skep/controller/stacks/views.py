@@ -2,10 +2,11 @@
 
 from dataclasses import replace
 
+from skep.controller.repository.stack_history import current_deploy, since_deletion
 from skep.model.sets import StackTransferRecord
-from skep.model.state import Deploy
 from skep.model.views import DeployView, KeyView, MemberView
 from skep.planner.crashes import FREQUENT_CRASHES
+from skep.planner.stacks.after_rollback import ways_out
 from skep.planner.stacks.before_release import saved_note
 from skep.planner.stacks.deploy import (
     UP,
@@ -19,6 +20,7 @@ from skep.planner.stacks.deploy import (
     trouble,
     wanted_count,
 )
+from skep.store.documents import SpecDocument
 
 _ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING, ServiceState.STOPPING)
 
@@ -55,10 +57,12 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
     )
 
 
-def deploy_view(deploy: Deploy, facts: StackFacts, record: StackTransferRecord) -> DeployView:
+def deploy_view(document: SpecDocument, facts: StackFacts, record: StackTransferRecord) -> DeployView:
     """Describe the stack's newest deploy. A backup that it has inherited from a failed release is not its own."""
+    deploy = current_deploy(document)
     restored = tuple(service.name for service in facts.services if service.restored_after)
-    view = DeployView(serving=facts.trial.serving, restored=restored)
+    ways = ways_out(document.key.name, since_deletion(document), keeps_old_containers=bool(restored))
+    view = DeployView(serving=facts.trial.serving, restored=restored, ways_out=ways)
     if deploy.failed and not deploy.succeeded:
         view = replace(view, cannot_undo=deploy.cannot_undo, backup_note=saved_note(deploy))
     set_id = (deploy.later_set_id or deploy.set_id) if deploy.backup_due else ""

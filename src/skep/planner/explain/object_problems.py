@@ -266,7 +266,9 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns"}):
-        yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
+        # The advice about a rollback's data depends on whether the old version works, so it waits for that.
+        if reason != "DataNotRolledBack" or "RollingBack" not in stated:
+            yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
     for reason in (
         "RollFailed",
         "RemovedElsewhere",

@@ -239,7 +239,7 @@ SIDE_RULES = {
     "DataNotRolledBack": Rule(
         AT_ONCE,
         "was rolled back, but its data was not",
-        "Check the application. To keep the current data and clear this notice, run `skep stack backup {name}`.",
+        "Check the application. If it works, keep the current data and clear this notice: `skep stack backup {name}`.",
         "skep stack backups {name}",
         "",
     ),

@@ -52,7 +52,7 @@ ROUTINE_APART_S = DAY_S / 2
 def with_dump_sizes(
     document: StoredStackTransfers, before: StoredStackTransfer, after: StoredStackTransfer
 ) -> tuple[tuple[DumpSizes, ...], StoredStackTransfer]:
-    """The stack's sizes after a change of a transfer, and that transfer with a warning for each dump that has shrunk."""
+    """The stack's sizes after a change of a transfer, and that transfer with a warning for each fall."""
     transfer = after.transfer
     known = {sizes.volume: sizes for sizes in _restorable(document)}
     if not before.transfer.is_active:

@@ -184,6 +184,11 @@ def saved_note(deploy: Deploy) -> str:
     return f"Backup {deploy.set_id} has {content} from before it"
 
 
+def restore_command(stack: str, deploy: Deploy, repository: str) -> str:
+    """The command that restores the backup from before a deploy. An empty `repository` stands for the policy's."""
+    return suggest.restore_stack(stack, deploy.set_services, at=deploy.set_id, repository=repository, wait=True)
+
+
 def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision], target: int) -> str:
     """The notice for a rollback to the generation `target`. Empty unless `before_release` applied to a later one."""
     undone = [revision for revision in reversed(history) if revision.generation > target]
@@ -198,7 +203,7 @@ def data_note(stack: str, policy: StackPolicy | None, history: Sequence[Revision
             return (
                 f"the data was not rolled back. To return to {backup} from before generation {revision.generation}, "
                 f"and lose all changes since {time_text(deploy.set_s)}, run "
-                f"`{suggest.restore_stack(stack, services, at=deploy.set_id, repository=source, wait=True)}`{rest}. "
+                f"`{restore_command(stack, deploy, source)}`{rest}. "
                 "To keep those changes and get single tables or rows back, see docs/data.md#get-one-table-back"
             )
     return unsaved_note(stack) if any(revision.deploy and revision.deploy.no_backup for revision in undone) else ""

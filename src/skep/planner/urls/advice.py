@@ -178,11 +178,19 @@ def way_advice(result: Result, *, is_new: bool = False) -> str:
     if outside.status or (outside.fault is UrlFault.CERTIFICATE and not result.failing):
         return _front_advice(outside, way, hosts)
     if not is_new:
-        return f"{way} leads to no working proxy. Point it at a host that has one: {hosts}."
+        return dead_host_advice(result)
     advice = f"{way} does not lead here yet. Point it at a host with a proxy: {hosts}."
     if outside.fault is UrlFault.CONNECTION and not check.connect_to:
         return f"{advice} If it does, and the servers cannot reach their own public address, set x-skep.connect_to."
     return advice
+
+
+def dead_host_advice(result: Result) -> str:
+    """The advice if a target's visitors reach no proxy. While its service is down, it names all that respond."""
+    way = "x-skep.connect_to" if result.target.check.connect_to else "DNS"
+    proxies = result.working or [one for one in result.inside or () if one.reply.status]
+    hosts = ", ".join(_host(one.proxy) for one in proxies)
+    return f"{way} leads to no working proxy. Point it at a host that has one: {hosts}."
 
 
 def _front_advice(reply: UrlReply, way: str, hosts: str) -> str:

@@ -10,7 +10,7 @@ from skep.model.overview import RootFault, Suspect
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL
 from skep.model.urls import ANSWER_S, ProxyFailure, UrlFault, UrlRecord, UrlReply, UrlState
-from skep.planner.urls.advice import HOST_FIRST, lagging_advice, serving_advice, way_advice
+from skep.planner.urls.advice import HOST_FIRST, dead_host_advice, lagging_advice, serving_advice, way_advice
 from skep.planner.urls.disruptions import Disruption, Disruptions
 from skep.planner.urls.targets import Result
 
@@ -147,11 +147,20 @@ def failure_of(result: Result, causes: Sequence[Disruption] = ()) -> tuple[UrlRe
     """The reply and the advice of a target that is down, with the known events that may explain it."""
     if result.is_served:
         return result.outside, way_advice(result)
+    if _leads_to_dead_host(result, causes):
+        return result.reply, dead_host_advice(result)
     culprits = _culprits(result, causes)
     if not culprits:
         return result.reply, serving_advice(result)
     has_lost_host = any(cause.is_accident for cause in causes)
     return result.reply, HOST_FIRST if has_lost_host else culprits[0].advice
+
+
+def _leads_to_dead_host(result: Result, causes: Sequence[Disruption]) -> bool:
+    """Whether a host has failed, and visitors reach no proxy although one responds. Its service may be down too."""
+    has_live_proxy = any(one.reply.status for one in result.inside or ())
+    has_lost_host = any(cause.is_accident and cause.suspect for cause in causes)
+    return result.outside.fault is UrlFault.CONNECTION and has_live_proxy and has_lost_host
 
 
 def _culprits(result: Result, causes: Sequence[Disruption]) -> list[Disruption]:
@@ -166,7 +175,9 @@ def suspects_of(service: str, result: Result, causes: Sequence[Disruption]) -> l
     """The faults that would explain a target that is down, the likeliest first. A dead host sends no response."""
     reply = result.outside if result.is_served else result.reply
     blamed = _culprits(result, causes)
-    if reply.fault is UrlFault.CONNECTION:
+    if _leads_to_dead_host(result, causes):
+        blamed = [*(cause for cause in causes if cause.is_accident), *blamed]
+    elif reply.fault is UrlFault.CONNECTION:
         blamed += (cause for cause in causes if cause.is_accident)
     if result.inside == ():
         blamed += (cause for cause in causes if cause.is_of_proxy)

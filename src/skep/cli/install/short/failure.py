@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from skep.cli.client import Client
 from skep.cli.domain_lines import Domain, domains, notes, results_text
 from skep.cli.errors import CommandError
-from skep.cli.failed_release import may_roll_back
+from skep.cli.failed_release import may_roll_back, ways_out
 from skep.cli.install.short.plan import joined
 from skep.cli.install.short.wrapping import fitted
 from skep.cli.output import INDENT, localised, plain
@@ -130,6 +130,9 @@ class FailedRelease:
     def _advice(self, found: Sequence[Domain]) -> Iterator[str]:
         """Advise a rollback only if that may have something to bring back."""
         if self._is_held:
+            return
+        if any(domain.is_down for domain in found) and (ways := ways_out(self.stack, self.views)):
+            yield from ways
             return
         name = self.stack["name"]
         is_unharmed = self._old() == {*self.replaced} and not any(domain.is_down for domain in found)

@@ -45,6 +45,7 @@ from skep.planner.explain.problems import (
     with_rounds,
 )
 from skep.planner.grouping import Circumstances, grouped
+from skep.planner.stacks.after_rollback import with_ways_out
 from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
 
@@ -502,7 +503,8 @@ class Monitor:
         caused = (self.trace_to_commit(self.excuse(problem, self.previous(problem))) for problem in causes.problems())
         found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
         problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
-        problems = grouped(problems.values(), self._circumstances(problems.values()))
+        facts = self._circumstances(problems.values())
+        problems = grouped(with_ways_out(problems.values(), self._ways_out(facts), facts.services), facts)
         self._feed.stage("problems", self._problems.values(), problems.values())
         incidents = causes.incidents()
         self._problems = problems
@@ -516,7 +518,14 @@ class Monitor:
             disks={id: node.disk for id, node in self._nodes.items() if node.disk},
             waits={key.name: trouble for key in workloads if (trouble := self._volume_trouble(key))},
             services={service.id: service for summary in workloads.values() for service in summary.services},
+            networks={key.name: summary.networks for key, summary in workloads.items()},
         )
+
+    def _ways_out(self, facts: Circumstances) -> dict[str, tuple[str, ...]]:
+        """By stack, the advice for an old version on newer data. Only stacks with a troubled service count."""
+        stacks = {Key(Kind.STACK, service.stack) for service in facts.services.values() if service.stack}
+        summaries = {key.name: self._objects[key] for key in stacks if key in self._objects}
+        return {name: summary.ways_out for name, summary in summaries.items() if summary.ways_out}
 
     def _with_backups(self, problem: ProblemView, wall_s: float) -> ProblemView:
         """Name the backups of the volumes that are out of reach. A plain Engine has those that it has backed up."""

@@ -42,6 +42,8 @@ class ObjectSummary:
     places: where its containers are measured.
     symptom: its main problem and missing members, which a failed node or cluster may explain.
     side_problems: its other problems.
+    networks: those of a workload.
+    ways_out: a stack's advice for the case that its old version fails on newer data.
     tasks: those from which the replicas were derived.
     """
 
@@ -57,6 +59,8 @@ class ObjectSummary:
     uses: tuple[ServiceUse, ...] = ()
     symptom: Symptom | None = None
     side_problems: tuple[ProblemView, ...] = ()
+    networks: tuple[str, ...] = ()
+    ways_out: tuple[str, ...] = ()
     tasks: Sequence[Task] = field(default=(), repr=False)
 
 
@@ -73,10 +77,12 @@ def summarise(
     seen = state.seen
     spec = spec_of(state.document.spec)
     summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
+    summary.networks = spec.networks if isinstance(spec, WorkloadSpec) else ()
     shortfalls: tuple[Shortfall, ...] = ()
     is_unlisted = view.kind != Kind.STACK and _is_silent(state, EVERYTHING)
     if view.kind == Kind.STACK:
         summary.stacks = (StackSummary(view.name, view.commit),)
+        summary.ways_out = view.deploy.ways_out if view.deploy else ()
     elif isinstance(spec, GroupSpec):
         is_stale = is_unlisted or _is_silent(state, HEALTH)
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready, is_stale),)
