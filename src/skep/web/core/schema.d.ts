@@ -258,6 +258,7 @@ export interface DeployView {
   restored: Array<string>;
   cannotUndo: string;
   backupNote: string;
+  waysOut: Array<string>;
 }
 
 export interface DescriptionView {
@@ -878,6 +879,7 @@ export interface RebuildView {
   differences: Array<string>;
   lackingBuilds: Array<string>;
   blocked: Record<string, string>;
+  withoutBuilds: Record<string, string>;
 }
 
 export interface ReceiverAnswer {
