@@ -54,6 +54,9 @@ def restore(
 
     If the policy has `every`, replacing data needs --at, because the newest backup may hold the accident.
 
+    For a lost host, add --node. Each database then gets its newest dump, and the other volumes get the last complete
+    backup. --at then also takes the ID of a dump.
+
     With SERVICE, only the volumes that it writes go back, and only their users and dependants stop. This also takes a
     backup that has only dumps, such as one from before a release.
 
