@@ -26,8 +26,6 @@ SERVERS: Mapping[Database, DatabaseServer] = {
 KNOWN_RECIPES: Mapping[str, Recipe] = {name: one for server in SERVERS.values() for name, one in server.recipes.items()}
 """The recipes of all servers, by name. A set of a newer skep may name another."""
 
-RECIPES: Mapping[Database, str] = {database: server.recipe_for({}) for database, server in SERVERS.items()}
-
 
 @dataclass(frozen=True, slots=True)
 class Contents:
