@@ -137,8 +137,9 @@ list_contents() {{
 # --- Dumps
 
 _BEGIN_DUMP = rf"""
+if [ "$skep_user" = root ]; then password_variable=MYSQL_ROOT_PASSWORD; else password_variable=MYSQL_PASSWORD; fi
 login=$(sql -e 'show create user current_user()') ||
-    die "the dump logs in as $skep_user@'%' with the service's password, which must be that of the database"
+    die "the dump logs in with the service's $password_variable, which must be that of the database"
 printf '%s\n' "$login" | sed -E "s/.* IDENTIFIED WITH '([a-z0-9_]+)'.*/{_PLUGIN} \1/; q"
 """
 
@@ -223,26 +224,28 @@ sees the folder `mysql`, which each server has.
 
 _DUMP_AS_USER = rf"""
 {_BEGIN_DUMP}{_FOLDERS}
-user="'$skep_user'@'%'"
 as_root='set MYSQL_ROOT_PASSWORD_FILE in place of MYSQL_RANDOM_ROOT_PASSWORD'
 databases=$(sql -e "select schema_name from {_DATABASES} and {_WITH_FULL_RIGHTS} order by 1") &&
     datadir=$(sql -e 'select @@datadir') && grants=$(sql -e 'show grants') || exit
 database_folders "$datadir" >/dev/null ||
-    die "the dump cannot list the databases in $datadir, and $skep_user may not see them all. To dump as root, $as_root"
+    die "the dump cannot list the databases in $datadir, and MYSQL_USER may not see them all. To dump as root, $as_root"
 missing=$(missing_databases "$datadir")
-[ -z "$missing" ] || die "the dump would lack these databases, on which $skep_user lacks rights: $missing." \
-    "As root, run GRANT ALL ON \`NAME\`.* TO $user for each, or $as_root." \
+[ -z "$missing" ] || die "the dump would lack these databases, on which MYSQL_USER lacks rights: $missing." \
+    "As root, run GRANT ALL ON \`NAME\`.* TO that account for each, or $as_root." \
     "If one is only a folder in $datadir, move it elsewhere"
 printf '%s\n' "$grants" | sed -n '1s/.* TO \(`.*`\).*/CREATE USER IF NOT EXISTS \1 ACCOUNT LOCK;/p' &&
     printf '%s\n' "$grants" | sed -n '/^GRANT [A-Z]/s/$/;/p' || exit
 dump() {{
     skep_client mysqldump "$@" && return
-    say "If a routine of another account is the cause, run GRANT SHOW_ROUTINE ON *.* TO $user as root, or $as_root"
+    say "If MYSQL_USER may not read a routine, run GRANT SHOW_ROUTINE ON *.* TO that account as root, or $as_root"
     return 1
 }}
 {_DUMP_DATABASES}
 """
-"""The account's grants are saved, but not its roles, which are accounts too. The image creates it with its password."""
+"""The account's grants are saved, but not its roles, which are accounts too. The image creates it with its password.
+
+The errors say MYSQL_USER for its name, because skep hides the values of variables in them.
+"""
 
 # --- Loads
 
@@ -300,7 +303,7 @@ require_whole
 {_BEGIN_LOAD}
 read_accounts() {{ while IFS= read -r line && [ "$line" != '{_END_OF_ACCOUNTS}' ]; do printf '%s\n' "$line"; done; }}
 set_plugin() {{
-    [ "$(sql -e "select plugin from mysql.user where user = '$1' and host = '%'")" != "$plugin" ] || return 0
+    [ "$(sql -e "select plugin <> '$plugin' from mysql.user where user = '$1' and host = '%'")" = 1 ] || return 0
     password=$(printf %s "$MYSQL_PWD" | sed "s/['\\\\]/&&/g")
     printf '%s\n' "alter user '$1'@'%' identified with $plugin by '$password'" | sql 2>/dev/null ||
         say "$1 now logs in with the server's default plugin, because $plugin could not be set"
