@@ -3,7 +3,7 @@
 import os
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from skep.docker.node_image import Entry, libraries
@@ -32,6 +32,10 @@ MYSQL = {
     "9.6": ("mysql-server=9.6.0", "mysql-client=9.6.0"),
 }
 
+MONGODB = ("mongodb=8.0.23", "mongo-tools=100.13.0")
+MONGO_SHELL = ("mongodb=5.0.3",)
+"""conda-forge has no `mongosh`, and later versions lack the shell `mongo`."""
+
 
 def program(name: str, version: str = "") -> Path:
     """A Go program, which needs nothing else of its package. Fetched at its first use."""
@@ -49,12 +53,15 @@ def with_program(entries: Sequence[Entry], name: str) -> list[Entry]:
     """The same file system with a program and its libraries. Fetched at its first use."""
     package = f"{name}={VERSIONS[name]}"
     root = cached(name, package, lambda folder: _install(folder / "env", [package])) / "env"
-    binary = root / "bin" / name
-    placed = {entry.path: entry for entry in entries}
-    for found, source in {str(binary): binary.resolve(), **libraries([binary])}.items():
-        path = os.path.normpath(found).replace(str(root), "/usr")[1:]
-        placed[path] = Entry(path, source)
-    return list(placed.values())
+    by_path = {entry.path: entry for entry in (*entries, *placed(root, [root / "bin" / name]))}
+    return list(by_path.values())
+
+
+def placed(root: Path, programs: Sequence[Path], others: Iterable[Path] = (), home: str = "/usr") -> list[Entry]:
+    """These programs with their libraries, and other files. Those of the folder `root` are placed in `home`."""
+    files = {str(path): path for path in (*programs, *others)} | dict(libraries(programs))
+    paths = {os.path.normpath(path).replace(str(root), home): source.resolve() for path, source in files.items()}
+    return [Entry(path[1:], source) for path, source in paths.items()]
 
 
 def add_buildx(docker_config: Path, version: str = "") -> None:
@@ -75,6 +82,11 @@ def postgres(major: int, home: str) -> Path:
 def mysql(version: str) -> Path:
     """The folder of a MySQL and its libraries, which run from any place. Fetched at its first use."""
     return cached(f"mysql{version}", MYSQL[version], lambda folder: _install(folder / "env", MYSQL[version])) / "env"
+
+
+def mongodb(packages: Sequence[str]) -> Path:
+    """The folder of MONGODB or MONGO_SHELL with its libraries, which run from any place. Fetched at its first use."""
+    return cached("mongodb", packages, lambda folder: _install(folder / "env", packages)) / "env"
 
 
 def _install(prefix: Path, packages: Sequence[str], *options: str) -> None:

@@ -1,9 +1,8 @@
 """Images with conda-forge's MySQL, for engines that reach no registry."""
 
-import os
 from pathlib import Path
 
-from skep.docker.node_image import Entry, example_entries, libraries
+from skep.docker.node_image import Entry, example_entries
 from tests.engines import conda
 from tests.engines.host import HostEngine
 
@@ -83,13 +82,10 @@ def build_like_official(engine: HostEngine, image: str, version: str = "8.4") ->
     tables of time zones.
     """
     root = conda.mysql(version)
-    programs = [*(root / "bin" / name for name in _PROGRAMS), Path("/usr/bin/setpriv")]
-    files = {str(path): path for path in (*programs, *(path for pattern in _FILES for path in root.glob(pattern)))}
-    files |= libraries([*programs, Path("/bin/bash")])
-    placed = {os.path.normpath(path).replace(str(root), "/usr")[1:]: source.resolve() for path, source in files.items()}
+    programs = [*(root / "bin" / name for name in _PROGRAMS), Path("/usr/bin/setpriv"), Path("/bin/bash")]
     collation = "utf8mb4_general_ci" if version == "5.7" else "utf8mb4_0900_ai_ci"  # conda-forge's default is utf8mb3
     own = [
-        *(Entry(path, source) for path, source in placed.items()),
+        *conda.placed(root, programs, (path for pattern in _FILES for path in root.glob(pattern))),
         Entry("bin/sh", Path("/bin/bash")),
         Entry("etc/passwd", text="root:x:0:0::/root:/bin/sh\nmysql:x:999:999::/tmp:/bin/sh\n"),
         Entry("etc/my.cnf", text=_SETTINGS.format(collation=collation), mode=0o644),

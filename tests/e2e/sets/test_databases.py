@@ -4,14 +4,16 @@ import re
 
 import pytest
 
+from tests.e2e import guides
 from tests.e2e.sets.conftest import PASSWORD, POSTGRES, Swarm
 from tests.e2e.sets.test_dumps import run
 from tests.e2e.stacks.test_stacks import Stack
 from tests.e2e.waiting import eventually
-from tests.engines import mariadb, postgres
+from tests.engines import mariadb, mysql, postgres
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
+STACK_FILES = (guides.ROOT / "docs/reference/stack-files.md").read_text()
 NEW_PASSWORD = "xT4-after-the-change"
 SERVER = (
     "create role reports login password 'first'",
@@ -120,3 +122,49 @@ def test_mariadb_survives_a_drill_a_restore_and_a_restart(swarm: Swarm) -> None:
         mariadb -h $(hostname) -p{NEW_PASSWORD} -Ne 'select id from shop.orders' &&
         mariadb --defaults-file={mariadb.HEALTH_LOGIN} -Ne 'select 3'"""
     eventually(lambda: answer(swarm, "whole_db", script).split(), ["2", "1", "3"])
+
+
+def test_mysql_without_roots_password_survives_a_drill_and_a_restore(swarm: Swarm) -> None:
+    def sql(statements: str) -> str:
+        return answer(swarm, "blog_db", f'MYSQL_PWD={PASSWORD} mysql -h $(hostname) -u app shop -Ne "{statements}"')
+
+    image = load_image(swarm, mysql.build_like_official(swarm.skep.engine, "skep/mysql:8.4"))
+    stack = swarm.recipe("blog", "MariaDB", image)
+    login = {"MYSQL_USER": "app", "MYSQL_PASSWORD_FILE": "/run/secrets/db-password", "MYSQL_RANDOM_ROOT_PASSWORD": "1"}
+    stack.services["db"] |= {
+        "environment": {"MYSQL_DATABASE": "shop", **login},
+        "configs": [{"source": "init", "target": "/docker-entrypoint-initdb.d/init.sql"}],
+        "healthcheck": {"test": "mysqladmin -h 127.0.0.1 ping", "interval": "2s", "start_period": "5m"},
+        "x-skep": {"database": "mysql", "verify": "mysql shop -e 'select 1 from orders'"},
+    }
+    stack.objects["configs"] = {"init": {"file": "init.sql"}}
+    (stack.folder / "init.sql").write_text("""
+        create database billing;
+        create table orders (id int);
+        create trigger twice before insert on orders for each row set new.id = 2 * new.id;
+    """)
+    stack.deploy()
+    sql("insert into orders values (1)")
+    assert "on which MYSQL_USER lacks rights: billing." in run(swarm, "backup", "blog", code=1)
+
+    [set_root] = re.findall(r"```sql\n(.*?)```", guides.section("MySQL without root's password", STACK_FILES), re.S)
+    (stack.folder / "set-root").write_text(set_root.replace("NEW PASSWORD", NEW_PASSWORD))
+    stack.objects["secrets"]["set-root"] = {"file": "set-root"}
+    stack.services["db"] |= {"command": "--init-file=/run/secrets/set-root", "secrets": ["db-password", "set-root"]}
+    stack.deploy()
+    swarm.exec("blog_db", "mysql", f"-p{NEW_PASSWORD}", "-e", "GRANT ALL ON `billing`.* TO 'app'@'%'")
+    del stack.services["db"]["command"]
+    stack.deploy()
+    sql("create table billing.bills as select 3 as id")
+    run(swarm, "backup", "blog")
+    drill = run(swarm, "drill", "blog")
+    assert "has 2 databases (billing, shop), 2 tables and 2 rows" in drill
+    assert "verified" in drill
+
+    sql("drop table orders, billing.bills")
+    assert "has no account but MYSQL_USER" in run(swarm, "restore", "blog", "--yes")
+    rows = "select id from orders; select id from billing.bills"
+    eventually(lambda: sql(rows).split(), ["2", "3"])
+    assert sql(f"insert into orders values (2); {rows}").split() == ["2", "4", "3"]
+    assert "Access denied" in answer(swarm, "blog_db", f"mysql -h $(hostname) -p{PASSWORD} -e 'select 1'")
+    run(swarm, "backup", "blog")

@@ -123,7 +123,7 @@ def test_a_hidden_database_fails_the_dump_until_its_advice_is_followed(lab: Lab)
 
     as_root(live, "".join(f"GRANT ALL ON `{name}`.* TO 'app'@'%';" for name in hidden))
     as_root(live, "create procedure partly.of_root() select 1; create view con.v as select * from partly.t")
-    with pytest.raises(FailedError, match=r"run GRANT SHOW_ROUTINE ON \*.\* TO 'app'@'%'"):
+    with pytest.raises(FailedError, match=r"run GRANT SHOW_ROUTINE ON \*.\* TO that account"):
         live.dump()
     as_root(live, "GRANT SHOW_ROUTINE ON *.* TO 'app'@'%'")
     assert live.dump() == Done()
