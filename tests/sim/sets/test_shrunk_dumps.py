@@ -8,7 +8,7 @@ import pytest
 from skep.model.alerts import Message
 from skep.planner.alerts.text import text_of
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application
-from tests.sim.sets.test_frequent import RARELY, open_frequent
+from tests.sim.sets.test_frequent import RARELY, frequent
 from tests.sim.sets.test_schedules import OPS, with_alerts
 
 pytestmark = pytest.mark.slow
@@ -79,15 +79,19 @@ async def test_the_alert_gets_no_reminder_and_no_false_resolution(app: Applicati
 @pytest.mark.parametrize("files", ["frozen", "stopped"], ids=["complete", "only dumps"])
 def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> None:
     async def test(app: Application) -> None:
-        app.policy |= {"keep": {"last": 1}, "while": files}
-        await open_frequent(app)
+        app.sim.node_endpoints["managers"] = "ssh://{hostname}"
+        app.policy |= {"every": "5m", "while": files}
+        await open_nightly(app)
         app.expect_losses()
         resize(app, FULL)
-        await app.sim.clock.sleep(300)
+        await app.sim.clock.sleep(450)
+        good = next(backup for backup in frequent(app) if not backup.is_active)
+        assert good.dumps_only == (files == "stopped")
         resize(app, EMPTY)
         await app.sim.clock.sleep(400)
         [message] = messages(app)
         set_id, repository = ADVISED.search(text_of(message)).groups()
+        assert set_id == good.set_id[:8]
         assert f"The last good backup is {set_id}" in text_of(message)
 
         for _ in range(3):
@@ -97,7 +101,6 @@ def test_one_alert_names_a_frequent_backup_that_stays_for_a_week(files: str) -> 
         assert messages(app) == [message]
         assert "DumpShrunk" not in await app.problems(0)
         assert set_id not in [transfer.set_id[:8] for transfer in app.core.sets.records.of("shop").transfers]
-        assert len(await listed(app)) <= 4
 
         await app.start(RESTORE, selected=("db",), set_id=set_id, repository=repository, force=True)
         assert (await app.result()).state == "succeeded"
