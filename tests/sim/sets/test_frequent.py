@@ -9,7 +9,6 @@ from skep.model.freezes import LongFreeze
 from skep.model.sets import StackTransfer
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import Caller
-from skep.planner.sets.frequent_problems import last_miss
 from tests.fakes.restic import SimLock
 from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_frozen import HOUR_S, TOO_LARGE, check_sets, open_frozen, tasks
@@ -45,6 +44,12 @@ async def reach_long_backup(app: Application) -> None:
 def running(app: Application, prefix: str) -> list[str]:
     services = (app.swarm.services.find(one.name) for one in app.swarm.services.listed() if one.name.startswith(prefix))
     return [task.id for service in services for task in service.tasks if task.state == "running"]
+
+
+async def shown_miss(app: Application) -> str:
+    """The reason that status gives for the last frequent backup."""
+    [ages] = await app.core.backup_ages.all()
+    return ages.miss
 
 
 async def reasons(app: Application) -> list[str]:
@@ -247,10 +252,10 @@ async def test_two_long_freezes_spare_the_next_backup_its_draft(app: Application
     assert [backup.dumps_only for backup in frequent(app)] == [True, True, True, False]
     assert len(system.freeze_faults) == 1
     assert "a.db" in frequent(app)[0].warning
-    assert last_miss(app.core.sets.records.of("shop")) == frequent(app)[0].warning
+    assert await shown_miss(app) == frequent(app)[0].warning
     system.freeze_faults = []
     await app.do(BACKUP)
-    assert last_miss(app.core.sets.records.of("shop")) == ""
+    assert await shown_miss(app) == ""
 
 
 @pytest.mark.slow
@@ -262,11 +267,11 @@ async def test_a_stack_without_a_dump_tries_its_files_each_time(app: Application
     freeze = LongFreeze(seconds=3, volume=UPLOADS, folder_count=27_000)
     system.freeze_faults = [replace(TOO_LARGE, long_freeze=freeze)] * 2
     await app.sim.clock.sleep(600)
-    assert "for the 27,000 folders" in last_miss(app.core.sets.records.of("shop"))
+    assert "for the 27,000 folders" in await shown_miss(app)
     row = app.rows[-1]
     await app.sim.clock.sleep(300)
     assert [backup.state for backup in frequent(app)] == ["succeeded", "skipped", "skipped", "succeeded"]
-    assert last_miss(app.core.sets.records.of("shop")) == ""
+    assert await shown_miss(app) == ""
     assert all(row in part.rows and not part.torn for part in app.sealed()[-1].values())
     assert tasks(app) == before
 
