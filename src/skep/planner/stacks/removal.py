@@ -25,7 +25,7 @@ def folder_notes(site: SiteKind, stack: str) -> Iterator[str]:
 
 def volume_notes(own: Sequence[WorkloadSpec], others: Sequence[WorkloadSpec]) -> Iterator[str]:
     """Name the volumes of the stack's workloads. No command is offered for one that the `others` use."""
-    volumes = {volume for spec in own for volume in mounted(spec)}
+    volumes = {volume for spec in own for volume in mounted(spec) if volume}  # an anonymous one has no name
     shared = volumes & {volume for spec in others for volume in mounted(spec)}
     if unused := sorted(volumes - shared):
         name = "VOLUME" if unused[1:] else unused[0]
