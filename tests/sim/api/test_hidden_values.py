@@ -293,12 +293,21 @@ CASES = [
     (group, "engine", ("drain", "destroy"), RejectedError),
     (group, "engine", ("running",), RejectedError),
 ]
+IN_CI = [
+    (workload, "swarm", ("running",), RejectedError),
+    (workload, "engine", CONTAINER, RejectedError),
+    (workload, "engine", ("logs",), RejectedError),
+    (stack, "swarm", SERVICE, SpecRefusedError),
+    (group, "engine", ("boot", "provision"), RejectedError),
+    (group, "engine", ("healthy",), ValueError),
+]
+"""Each kind of object, and each source of an error: a task, a refused request, a log, a plugin and a bug."""
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
     ("files", "cluster", "failing", "error"),
-    CASES,
+    [pytest.param(*case, marks=() if case in IN_CI else pytest.mark.slow) for case in CASES],
     ids=[f"{files.__name__}-{cluster}-{failing[0]}-{error.__name__}" for files, cluster, failing, error in CASES],
 )
 def test_markers_appear_nowhere(

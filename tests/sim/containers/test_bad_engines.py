@@ -7,11 +7,12 @@ from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import farm
 from tests.sim.container_watch import running, spread
 from tests.sim.loop import run
+from tests.sim.seeds import each
 
 ENDS = Behaviour(exits_after_s=0.2)
 SICK = Behaviour(health="unhealthy")
 AILS = pytest.mark.parametrize("ails", [ENDS, SICK], ids=["ends", "unhealthy"])
-SEEDS = pytest.mark.parametrize("seed", range(1, 4))
+SEEDS = pytest.mark.parametrize("seed", each(range(1, 4), in_ci=2))
 CREATES_MAX = 7
 """Two at first, two at once, and no more than two beside the one that is the fifth to fail."""
 

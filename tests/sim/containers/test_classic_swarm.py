@@ -215,6 +215,7 @@ def test_w36_when_most_nodes_are_away_none_is_given_up() -> None:
     behind(body)
 
 
+@pytest.mark.slow
 def test_w36_nodes_that_run_nothing_of_it_count_for_the_brake_too() -> None:
     async def body(site: Site) -> None:
         await site.up(1)

@@ -53,6 +53,7 @@ def test_w54_a_container_that_ends_at_once_never_passes_for_one_that_serves(live
     farmed(body)
 
 
+@pytest.mark.slow
 def test_w54_what_outlives_the_first_moment_and_ends_has_to_live_longer_the_next_time() -> None:
     async def body(farm: Farm) -> None:
         farm.world.behaviours["web:ends"] = Behaviour(exits_after_s=3.0)

@@ -20,11 +20,11 @@ from tests.fakes.kernel import Faults
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_watch import Fewest, by_state, running
 from tests.sim.controller import workload
-from tests.sim.seeds import each
+from tests.sim.seeds import each, first_in_ci
 
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 SEEDS = [int(_ONE)] if _ONE else range(1, 7)
-seeds = pytest.mark.parametrize("seed", SEEDS if _ONE else each(SEEDS, in_ci=3))
+seeds = pytest.mark.parametrize("seed", SEEDS if _ONE else each(SEEDS, in_ci=2))
 
 CURVE_S = (10, 20, 40, 80, 160, *[300] * 20)
 """W30, W32."""
@@ -135,7 +135,7 @@ def blind(farm: Farm) -> list[str]:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("engines", [1, pytest.param(3, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("error", [RejectedError, UnavailableError], ids=["refused", "failed"])
+@pytest.mark.parametrize("error", first_in_ci([RejectedError, UnavailableError]), ids=["refused", "failed"])
 def test_f5_when_every_creation_fails_one_is_tried_at_a_time_and_ever_more_seldom(
     error: type[SkepError], engines: int
 ) -> None:

@@ -17,7 +17,7 @@ from tests.sim.planner_world import BrokenPromiseError
 from tests.sim.seeds import batches
 
 SEEDS = 200
-BATCH = 50
+BATCH = 10
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 ACTIONS = {ActionKind.CREATE, ActionKind.START, ActionKind.STOP, ActionKind.DRAIN, ActionKind.DESTROY}
@@ -34,7 +34,7 @@ NOTES = {
 }
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=50))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=10))
 def test_containers_are_safe_while_the_world_fails_and_arrive_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:

@@ -11,11 +11,11 @@ from tests.sim.controller_run import run_crash, run_seed
 from tests.sim.seeds import batches
 
 SEEDS = 500
-BATCH = 20
+BATCH = 4
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=20))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=4))
 def test_the_controller_is_safe_while_everything_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)

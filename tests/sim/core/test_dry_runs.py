@@ -141,6 +141,7 @@ async def test_a_cascade_plans_every_object_that_it_deletes(p: Project) -> None:
     assert {plan.key for plan in plans} == {str(key) for key in (MANAGERS, WORKERS, WEB, SHOP)}
 
 
+@pytest.mark.slow
 @scenario
 async def test_plans_work_while_the_cluster_is_unreachable(p: Project) -> None:
     p.sim.world.cut(p.sim.world.group("managers")[0], 600)
@@ -153,6 +154,7 @@ async def test_plans_work_while_the_cluster_is_unreachable(p: Project) -> None:
             assert [one.key for one in await p.core.dry_runs.of_command(key, run)] == [str(key)]
 
 
+@pytest.mark.slow
 @scenario
 async def test_only_the_commands_that_would_be_accepted_are_listed(p: Project) -> None:
     async def listed(key: Key) -> str:
@@ -168,6 +170,7 @@ async def test_only_the_commands_that_would_be_accepted_are_listed(p: Project) -
     assert await listed(WEB) == ""
 
 
+@pytest.mark.slow
 @scenario
 async def test_the_history_has_results_and_rollback_targets(p: Project) -> None:
     async def history(key: Key) -> list[tuple[str, str, bool]]:
@@ -211,6 +214,7 @@ async def test_one_stale_generation_stops_the_whole_apply(p: Project) -> None:
     assert [change.change for change in done] == ["configured", "created", "configured"]
 
 
+@pytest.mark.slow
 @scenario
 async def test_cached_images_spare_the_registry_for_a_limited_time(p: Project) -> None:
     async def digest_planned(digit: str, *, cached: bool) -> str:

@@ -35,6 +35,7 @@ def killers(plan: Planner, numbered: bool) -> Iterator[str]:
             return
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutant", [*OF_GROUPS, *OF_CONTAINERS], ids=str)
 def test_a_broken_planner_is_noticed(mutant: Mutant) -> None:
     noticed = next(killers(planner_of(mutant), mutant.numbered), None)

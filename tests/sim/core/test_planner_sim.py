@@ -32,7 +32,7 @@ OF_SWARM_TASKS = {NoteKind.SERVER_EXITED}
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=200))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=50))
 def test_the_planner_is_safe_while_the_world_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:

@@ -96,6 +96,7 @@ async def test_a_node_without_an_endpoint_is_read_by_the_job(shop):
         await shop.start(BACKUP)
 
 
+@pytest.mark.slow
 @with_overview
 async def test_a_service_that_writes_no_named_volume_is_only_named(shop):
     give_volume(shop, "/data", is_written=True)

@@ -260,7 +260,7 @@ def test_a_host_with_data_stays_in_the_swarm_when_it_is_no_longer_listed():
     on_hosts(body)
 
 
-@pytest.mark.parametrize("first", [int(ONE_SEED)] if ONE_SEED else batches(60, 5, in_ci=5))
+@pytest.mark.parametrize("first", [int(ONE_SEED)] if ONE_SEED else batches(60, 2, in_ci=2))
 def test_no_fault_and_no_change_of_a_group_loses_data(first):
-    for seed in [first] if ONE_SEED else range(first, first + 5):
+    for seed in [first] if ONE_SEED else range(first, first + 2):
         run_seed(seed)

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from skep.model.engine import KILLED_CODE
 from skep.model.overview import Attention
 from tests.sim.container_farm import Farm
@@ -30,6 +32,7 @@ async def test_a_kill_needs_you_and_a_slow_stop_does_not(shop: BackedUp) -> None
     assert await shop.problems(0) == {}
 
 
+@pytest.mark.slow
 @with_alerts
 async def test_a_stack_alerts_of_its_killed_writers_only(app: Application) -> None:
     app.policy["schedule"] = "*/5 * * * *"

@@ -94,6 +94,7 @@ async def test_a_drain_moves_every_volume_first_or_names_every_fault(shop: Backe
     assert list(await shop.problems()) == ["NodeDrained"]
 
 
+@pytest.mark.slow
 @with_repository
 async def test_nothing_moves_if_the_drain_itself_would_be_refused(shop: BackedUp):
     home, other = await deployed(shop)
@@ -183,6 +184,7 @@ async def test_a_held_rollout_names_a_new_machine_and_goes_on_after_the_move(sho
     assert not before & {one.id for one in shop.sim.world.group("workers")}
 
 
+@pytest.mark.slow
 @with_repository
 async def test_a_held_group_of_one_says_how_to_get_a_node(shop: BackedUp):
     await deployed(shop)
@@ -194,6 +196,7 @@ async def test_a_held_group_of_one_says_how_to_get_a_node(shop: BackedUp):
     await follow_the_advice(shop)
 
 
+@pytest.mark.slow
 @with_repository
 async def test_a_held_scale_in_names_a_node_that_stays(shop: BackedUp):
     del shop.db["deploy"]["placement"]

@@ -90,6 +90,7 @@ def _trusting_times(*arguments) -> Order:
     return replace(order, action=Backup(order.action.volume)) if isinstance(order.action, Backup) else order
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "mutant"),
     [

@@ -450,6 +450,7 @@ async def test_a_restore_needs_consent_and_keeps_what_it_overwrites(shop):
     assert set(shop.content(source).rows) >= set(rows[done.saved_snapshot])
 
 
+@pytest.mark.slow
 @with_shop
 async def test_a_restore_waits_for_a_stale_lock_before_it_stops_the_service(shop):
     await shop.open()

@@ -292,6 +292,7 @@ def test_either_copy_of_a_service_that_has_strayed_can_be_chosen(returns):
     with_database(test)()
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_pin_may_precede_the_file_that_allows_its_node(shop):
     old, new = shop.workers

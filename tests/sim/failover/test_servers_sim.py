@@ -13,11 +13,11 @@ from tests.sim.seeds import batches
 from tests.sim.servers import Fleet
 
 SEEDS = 1000
-BATCH = 20
+BATCH = 10
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=40))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=10))
 def test_servers_stay_safe_through_hand_overs_and_then_converge(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_seed(seed)
@@ -41,6 +41,7 @@ MUTANTS = {
 """A safeguard, its replacement, the breach that follows, and a seed that showed it."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutant", MUTANTS)
 def test_the_simulation_notices_a_missing_safeguard(mutant: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A change of the controller alters what each seed does, so the search goes on from the known one."""

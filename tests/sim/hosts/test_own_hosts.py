@@ -17,6 +17,7 @@ from tests.fakes.kernel import Faults
 from tests.sim.controller import texts, workload
 from tests.sim.loop import run
 from tests.sim.own_hosts import INSTALL_S, A, B, C, D, E, F, Site, managers, new_site, on_hosts, workers
+from tests.sim.seeds import each, first_in_ci
 
 MANAGERS, WORKERS = Key.parse("group/managers"), Key.parse("group/workers")
 FIVE = {A: "manager", B: "manager", C: "manager", D: "worker", E: "worker"}
@@ -446,7 +447,7 @@ def test_after_a_lost_state_an_empty_first_manager_joins_the_adopted_swarm() -> 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("side", [pytest.param(1, marks=pytest.mark.slow), -1], ids=["before", "after"])
-@pytest.mark.parametrize("story", ["set-up", "change"])
+@pytest.mark.parametrize("story", first_in_ci(["set-up", "change"]))
 def test_a_controller_that_dies_at_any_act_finishes_afterwards(story: str, side: int) -> None:
     first, second = (managers(A, B, C), workers(D, E)), (managers(D, B, C), workers(A, F))
 
@@ -475,8 +476,7 @@ def test_a_controller_that_dies_at_any_act_finishes_afterwards(story: str, side:
     assert act > 20
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", each(range(10), in_ci=1))
 def test_lost_and_refused_calls_only_delay_a_change(seed: int) -> None:
     async def main() -> None:
         site = new_site(docker=False, seed=seed, faults=Faults(refuse=0.15, lose=0.15, slow=0.05, silent=0.05))
@@ -515,6 +515,7 @@ def test_the_login_of_a_node_is_by_ssh_and_leads_to_that_node(template: str, err
     run(main)
 
 
+@pytest.mark.slow
 def test_a_dropped_manager_that_has_a_quorum_of_its_own_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(site: Site) -> None:
         await five(site)

@@ -217,6 +217,7 @@ def test_a_rollback_keeps_the_name_of_a_host_that_stays() -> None:
     on_hosts(body)
 
 
+@pytest.mark.slow
 def test_a_host_that_waits_for_its_promotion_stays_when_the_managers_are_freed() -> None:
     async def body(site: Site) -> None:
         await five(site)

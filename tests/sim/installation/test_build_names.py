@@ -51,6 +51,7 @@ def commits_on_page(admin: Admin) -> list[str]:
     return [service["imageCommit"] for service in admin.get("/v1/overview")["services"]]
 
 
+@pytest.mark.slow
 def test_a_release_and_its_rollback_name_commit_and_person(admin: Admin) -> None:
     assert f"commit: {FIRST} -> {SECOND}" in admin.plan()
     admin.person = str

@@ -54,6 +54,7 @@ def test_a_named_volume_does_not_give_way_to_configs(laptop: Laptop) -> None:
         laptop.install()
 
 
+@pytest.mark.slow
 def test_a_blocked_plan_has_its_warnings_but_no_notes(laptop: Laptop) -> None:
     laptop.write("shop", web=MOUNTING, top=KEY)
     laptop.install()
@@ -77,6 +78,7 @@ def test_settings_take_one_line_and_never_become_an_empty_volume(laptop: Laptop)
         laptop.install()
 
 
+@pytest.mark.slow
 def test_the_first_plan_and_later_ones_list_the_ports_once(laptop: Laptop) -> None:
     laptop.write("shop", web={**WEB, "ports": ["222:22", "127.0.0.1:81:80"]}, top=KEY)
     first = "\n".join(plan_stacks(None, laptop.read(), is_new=True).lines)
@@ -86,6 +88,7 @@ def test_the_first_plan_and_later_ones_list_the_ports_once(laptop: Laptop) -> No
         assert left_out.startswith("Note: ")
 
 
+@pytest.mark.slow
 def test_only_a_plan_that_sets_ports_repeats_the_left_out_ones(laptop: Laptop) -> None:
     web = {**WEB, "ports": ["222:22", "127.0.0.1:81:80"]}
     laptop.write("shop", web=web, top=KEY)

@@ -20,16 +20,12 @@ from tests.fakes.logins import LoginsTo
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import Result, Roads
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
-from tests.sim.installation.test_risks import BACKED_UP, DATA, EDITS, MATRIX, stack
+from tests.sim.installation.test_risks import BACKED_UP, DATA, EDITS, stack
 from tests.sim.source.followed import BAD
 
 SETTINGS = FolderSettings("managers", {}, {}, {}, {})
 WIKI = stack(name="wiki")
-BLOCKED = [
-    pytest.param(name, marks=() if name in MATRIX else pytest.mark.slow)
-    for name, edit in EDITS.items()
-    if edit.outcomes.startswith("blocks")
-]
+BLOCKED = [name for name, edit in EDITS.items() if edit.outcomes.startswith("blocks")]
 
 
 @pytest.fixture
@@ -75,6 +71,8 @@ def success(roads: Roads, *names: str) -> str:
     return result.told
 
 
+@pytest.mark.slow
+@pytest.mark.guard
 @pytest.mark.parametrize("name", BLOCKED)
 def test_an_edit_that_blocks_an_install_blocks_a_named_deploy(site: Roads, name: str) -> None:
     edit = EDITS[name]

@@ -124,6 +124,7 @@ def shop(laptop: Laptop) -> Shop:
 # --- Automatic rollbacks
 
 
+@pytest.mark.slow
 def test_a_release_without_data_is_rolled_back(shop: Shop) -> None:
     """Its scheduled job has not been due, and its other job has not been reached."""
     shop.services["db"] = {"image": "shop:1", "volumes": ["data:/data"]}
@@ -365,6 +366,8 @@ def test_a_failed_job_fails_no_rollback_and_counts_when_it_runs_again(shop: Shop
     assert "(not rolled back: the job migrate may have changed data)" in shop.failure("3")
 
 
+@pytest.mark.slow
+@pytest.mark.guard
 @pytest.mark.parametrize("has_completed", [True, False])
 def test_a_backup_records_no_image_with_which_a_kept_job_has_failed(shop: Shop, has_completed: bool) -> None:
     if has_completed:
@@ -382,6 +385,7 @@ def test_a_backup_records_no_image_with_which_a_kept_job_has_failed(shop: Shop, 
     assert images.get("shop_migrate") == (images["shop_web"] if has_completed else None)
 
 
+@pytest.mark.slow
 def test_a_release_that_returns_warns_that_its_kept_job_does_not_run(shop: Shop) -> None:
     shop.add_migration()
     shop.release("1")
@@ -395,6 +399,7 @@ def test_a_release_that_returns_warns_that_its_kept_job_does_not_run(shop: Shop)
     shop.laptop.post("/v1/workloads/shop_migrate/runs", {})
 
 
+@pytest.mark.slow
 def test_nothing_leads_back_to_the_release_that_a_failed_rollback_has_left(shop: Shop) -> None:
     make_old(shop.laptop.folder)
     shop.add_migration()
@@ -410,6 +415,7 @@ def test_nothing_leads_back_to_the_release_that_a_failed_rollback_has_left(shop:
     assert shop.version() == "1"
 
 
+@pytest.mark.slow
 def test_an_automatic_rollback_skips_the_release_that_a_user_has_left(shop: Shop) -> None:
     shop.release("1")
     shop.release("2")

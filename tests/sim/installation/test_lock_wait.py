@@ -47,6 +47,7 @@ def test_a_waiter_holds_nothing_and_reads_the_hosts_afterwards() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_the_wait_ends_after_half_an_hour() -> None:
     site = installed()
     site.hosts[B].holder = "bob"

@@ -72,6 +72,7 @@ def test_a_push_that_switches_waits_for_the_install(old: Team) -> None:
     assert old.is_up_to_date()
 
 
+@pytest.mark.slow
 def test_after_the_install_a_push_needs_the_switch(old: Team, capsys: pytest.CaptureFixture[str]) -> None:
     switch(old.admin)
     old.install()

@@ -43,6 +43,7 @@ def first_remarks(roads: Roads, *, is_rebuild: bool = False) -> list[str]:
     return remarks("\n".join(plan.lines))
 
 
+@pytest.mark.slow
 def test_a_first_plan_describes_releases_and_backups(roads: Roads) -> None:
     write(roads, {"build": "."})
     gap, schedule = first_remarks(roads)
@@ -65,6 +66,7 @@ def test_only_a_first_plan_names_published_passwords(roads: Roads) -> None:
     assert not plan_stacks(None, laptop.read(), StackOptions(is_rebuild=True), is_new=True).samples
 
 
+@pytest.mark.slow
 def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:
     port = {"target": 8000, "published": 8000, "mode": "host"}
     write(roads, {"image": "web:1", "ports": [port], "x-skep": DOMAIN | {"middlewares": ["auth"]}})
@@ -73,6 +75,7 @@ def test_a_first_plan_has_the_warnings_of_the_server(roads: Roads) -> None:
     assert warnings <= {*first_remarks(roads)}
 
 
+@pytest.mark.slow
 def test_a_release_notes_only_its_gap_and_its_backup(roads: Roads) -> None:
     laptop = roads.laptop
     write(roads, {"image": "web:1"})
@@ -84,6 +87,7 @@ def test_a_release_notes_only_its_gap_and_its_backup(roads: Roads) -> None:
     assert note.startswith("Note: the dump of shop_db is first saved")
 
 
+@pytest.mark.slow
 def test_a_ready_stack_leaves_only_its_services_rows(roads: Roads, monkeypatch: pytest.MonkeyPatch) -> None:
     board = Mock(Board)
     monkeypatch.setattr("skep.cli.wait.active_board", lambda: board)

@@ -11,6 +11,7 @@ from skep.planner.backups.new_secrets import deciding_node
 from skep.store.documents import REPOSITORY_ACCESS_PATH
 from tests.fakes.restic import REPOSITORY, SECRET
 from tests.sim.installation.served_site import ServedSite, served
+from tests.sim.seeds import first_in_ci
 
 ELSEWHERE = "rest:http://elsewhere.test/skep"
 
@@ -34,7 +35,7 @@ def test_a_new_repository_is_created_and_a_second_delivery_does_nothing():
     served(body)
 
 
-@pytest.mark.parametrize("is_adopted", [False, True])
+@pytest.mark.parametrize("is_adopted", first_in_ci([False, True]))
 @pytest.mark.parametrize(("fault", "words"), [("", "restic key add"), ("cut", "cannot reach"), ("unmounted", "mount")])
 def test_untested_secrets_leave_the_previous_ones_in_effect(fault, words, is_adopted):
     async def body(site: ServedSite) -> None:
@@ -141,6 +142,8 @@ def test_a_restored_store_that_matches_an_old_folder_removes_no_secret():
     served(body)
 
 
+@pytest.mark.slow
+@pytest.mark.guard
 @pytest.mark.parametrize("verb", ["snapshots", "init"])
 def test_a_delivery_that_a_crash_interrupts_can_be_repeated(verb):
     async def body(site: ServedSite) -> None:

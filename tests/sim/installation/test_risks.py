@@ -96,14 +96,27 @@ VARIANTS = {
     "cache": Edit(stack("", WITH_FILES), stack(), PASSES, "loses the files"),
 }
 EDITS = MATRIX | VARIANTS
+IN_CI = {
+    *((name, Road.INSTALL) for name in MATRIX),
+    ("key", Road.PUSH),
+    ("compose", Road.PUSH),
+    ("key", Road.BY_HAND),
+}
+"""Each risk on one road, and each road with a risk."""
 
 
 def warnings(told: str, risk: str) -> list[str]:
     return re.findall(rf"[Ww]arning: .*{re.escape(risk)}", told)
 
 
-@pytest.mark.parametrize("road", ROADS)
-@pytest.mark.parametrize("name", [*MATRIX, *(pytest.param(name, marks=pytest.mark.slow) for name in VARIANTS)])
+@pytest.mark.parametrize(
+    ("name", "road"),
+    [
+        pytest.param(name, road, marks=() if (name, road) in IN_CI else pytest.mark.slow)
+        for name in EDITS
+        for road in ROADS
+    ],
+)
 def test_the_matrix(roads: Roads, name: str, road: Road) -> None:
     edit = EDITS[name]
     outcome = edit.outcomes.split()[ROADS.index(road)]
@@ -172,6 +185,7 @@ def test_a_rebuild_and_a_rollback_are_never_blocked(roads: Roads) -> None:
     assert not re.search("skep (stack )?deploy", roads.laptop.plan())
 
 
+@pytest.mark.slow
 def test_a_rollback_to_the_folders_release_does_not_blame_the_folder(roads: Roads) -> None:
     def release(image: str) -> Stacks:
         kept = {"image": image, "x-skep": {"rollback": "keep"}}

@@ -140,6 +140,7 @@ def test_a_copy_to_an_ample_disk_needs_no_login_and_no_job(docs: Docs, monkeypat
     assert docs.held() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("other_bytes", "held_meanwhile"), [(22, [1, 2]), (40, [1])])
 def test_a_copy_waits_for_an_upload_only_without_room_for_both(
     docs: Docs, other_bytes: int, held_meanwhile: list[int]

@@ -102,6 +102,7 @@ def live(tmp_path: Path) -> Iterator[Admin]:
         yield admin
 
 
+@pytest.mark.slow
 def test_each_image_is_saved_once_and_again_after_its_loss(live: Admin) -> None:
     wait(live)
     assert saved_tags(live) == saved_tags(live, "docs") == ["v1"]
@@ -116,6 +117,7 @@ def test_each_image_is_saved_once_and_again_after_its_loss(live: Admin) -> None:
     assert saved_tags(live) == ["v1"]
 
 
+@pytest.mark.slow
 def test_the_builds_of_an_earlier_version_are_saved_some_time_after_the_upgrade(live: Admin, monkeypatch) -> None:
     monkeypatch.setattr(backups, "UPGRADED_S", 200)
     wait(live)
@@ -130,6 +132,7 @@ def test_the_builds_of_an_earlier_version_are_saved_some_time_after_the_upgrade(
     assert saved_tags(live, "docs") == ["v1"]
 
 
+@pytest.mark.slow
 def test_a_failed_save_is_a_problem_until_it_succeeds(live: Admin) -> None:
     wait(live)
     live.restic.repository.read_only = True
@@ -156,6 +159,7 @@ def test_a_build_is_saved_only_from_a_node_with_all_its_layers(live: Admin) -> N
     assert (transfer(live).warning, saved_tags(live)) == ("", ["v1"])
 
 
+@pytest.mark.slow
 def test_a_build_fills_no_disk_and_costs_no_set(live: Admin) -> None:
     wait(live)
     for host in live.engines:
@@ -180,6 +184,7 @@ def test_a_drill_finds_a_damaged_build(live: Admin) -> None:
     assert unsaved(live) == ["build shop/files:v1", "build shop/worker:v1"]
 
 
+@pytest.mark.slow
 def test_a_backup_that_waits_for_its_builds_ends_for_a_release(live: Admin) -> None:
     wait(live)
     sets = live.site.core.sets
@@ -215,6 +220,7 @@ def lose_builds(admin: Admin, tag: str) -> None:
         host.images = {name: id for name, id in host.images.items() if not name.endswith(tag)}
 
 
+@pytest.mark.slow
 def test_builds_that_all_nodes_have_lost_return_for_a_rollback_and_by_themselves(live: Admin) -> None:
     release(live, "v2")
     wait(live)
@@ -262,6 +268,7 @@ def admin(saved: SimRepository, tmp_path: Path) -> Iterator[Admin]:
         assert not admin.started_empty
 
 
+@pytest.mark.slow
 def test_a_rebuild_starts_what_ran_and_the_next_install_releases_the_folder(admin: Admin, saved, capsys) -> None:
     admin.site.sim.world.registry["web:2"] = f"sha256:{'2' * 64}"
     worker = BUILT | {"depends_on": ["search"], "environment": {"NEW": "yes"}}
@@ -286,6 +293,7 @@ def test_a_rebuild_starts_what_ran_and_the_next_install_releases_the_folder(admi
     assert services.find("shop_search")
 
 
+@pytest.mark.slow
 def test_the_old_defaults_start_the_folders_images(admin: Admin, capsys) -> None:
     admin.folder.marker = admin.folder.marker.with_defaults(OLD_DEFAULTS)
     admin.rebuild()
@@ -293,6 +301,8 @@ def test_the_old_defaults_start_the_folders_images(admin: Admin, capsys) -> None
     assert "Warning: shop_files ran build shop/files:v1 at the backup" in capsys.readouterr().out
 
 
+@pytest.mark.slow
+@pytest.mark.guard
 @pytest.mark.parametrize(("images", "repeated", "tag"), [(None, "folder", "v1"), ("folder", None, "v2")])
 def test_a_repeated_rebuild_keeps_the_images_of_a_stack_that_is_back(admin: Admin, images, repeated, tag: str) -> None:
     first = rebuilder(admin, images=images)
@@ -320,6 +330,8 @@ def test_a_blocked_stack_blocks_only_those_that_need_it(admin: Admin) -> None:
     assert admin.steps == ["deploy docs", "ready docs"]
 
 
+@pytest.mark.slow
+@pytest.mark.guard
 @pytest.mark.parametrize("changed_tag", [BUILD_TAG, "skep.architecture="])
 def test_a_build_that_cannot_be_loaded_is_built_only_as_it_ran(admin: Admin, changed_tag: str) -> None:
     """The repository has no builds, like one of 0.5.0, or only those of another architecture."""

@@ -90,6 +90,7 @@ def test_skep_starts_no_rollback_that_deletes_a_guarded_database(roads: Roads) -
     assert "shop_web would lose the database /app/db.sqlite3" in result.told
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["by hand", "ignore", "scale"])
 def test_a_user_can_give_the_database_up(roads: Roads, way: str) -> None:
     roads.start(Road.INSTALL, shop("web:1"))

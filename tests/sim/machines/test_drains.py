@@ -11,6 +11,7 @@ from skep.model.views import Caller
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
+from tests.sim.seeds import first_in_ci
 from tests.sim.world import World
 
 SLOW_START_S = 8.0
@@ -32,6 +33,7 @@ async def settled(sim: Simulation, count: int, within_s: float) -> None:
     await sim.until(lambda views: all(v.converged for v in views) and sim.world.running("web") == count, within_s)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after"),
     [([workers(2)], [workers(2, Size="big")]), ([workers(5)], [workers(1)])],
@@ -92,7 +94,7 @@ def never_more(world: World, **allowed: int) -> Observer:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("killed_after_s", [None, 3.0, 9.0, 20.0, 31.0, 47.0])
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", first_in_ci([1, 2]))
 def test_n15_managers_and_workers_changed_together_leave_one_by_one(seed: int, killed_after_s: float | None) -> None:
     """Both groups allow one to be away, and a Swarm spares one of all."""
     updating = {"MaxUnavailable": 1}
@@ -192,7 +194,7 @@ def on_a_swarm(body: Callable[[Simulation], Awaitable[None]], *managed: object, 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("documents", [BOTH, BOTH[::-1]], ids=["groups first", "groups last"])
-@pytest.mark.parametrize("seed", [3, 4, 7])
+@pytest.mark.parametrize("seed", first_in_ci([3, 4, 7]))
 def test_an_update_waits_for_machines_that_come_and_go_for_a_newer_spec(seed: int, documents: Sequence[object]) -> None:
     """A drain that ends what an update has just made would fail it. Both are accepted in one go, in any order."""
 
@@ -205,6 +207,7 @@ def test_an_update_waits_for_machines_that_come_and_go_for_a_newer_spec(seed: in
     on_a_swarm(body, seed=seed)
 
 
+@pytest.mark.slow
 def test_it_waits_in_the_next_life_of_skep_too() -> None:
     async def main() -> None:
         sim = simulation(seed=3)

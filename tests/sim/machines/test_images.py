@@ -61,6 +61,7 @@ def test_an_image_that_all_groups_copy_runs_under_its_alias() -> None:
     scenario(body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("listed", [("own:1",), ()], ids=["another is listed", "none is listed"])
 def test_new_machines_get_an_image_that_is_no_longer_listed_until_its_replicas_are_replaced(listed: tuple[str]) -> None:
     async def body(sim: Simulation) -> None:
@@ -89,6 +90,7 @@ def test_a_new_machine_does_not_get_an_image_that_is_neither_listed_nor_used() -
     scenario(body)
 
 
+@pytest.mark.slow
 def test_replicas_that_run_the_tag_survive_the_return_from_a_failed_release() -> None:
     async def body(sim: Simulation) -> None:
         await sim.apply(managers(1), listing(workers(0)), workload("web", 3, "web:1"))
@@ -216,6 +218,7 @@ async def release_a_rebuild(sim: Simulation, copy_s: float = 2.0) -> None:
     await sim.converged(copy_s + 120)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("copy_s", [2.0, NODES_WAIT_S + 30])
 def test_resolving_right_after_a_rebuild_releases_the_new_build(copy_s: float) -> None:
     async def body(sim: Simulation) -> None:
@@ -265,6 +268,7 @@ async def pull_advice(sim: Simulation) -> list[str]:
     return [problem.advice for problem in await sim.core.status.problems() if problem.reason == "ImagePullFailed"]
 
 
+@pytest.mark.slow
 def test_a_pinned_build_that_this_host_has_lost_points_to_resolve() -> None:
     async def body(sim: Simulation) -> None:
         await release_a_rebuild(sim)

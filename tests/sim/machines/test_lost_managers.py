@@ -12,9 +12,10 @@ from tests.fakes.instances import Machine
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
+from tests.sim.seeds import each, first_in_ci
 from tests.sim.world import votes_within
 
-seeds = pytest.mark.parametrize("seed", range(1, 3))
+seeds = pytest.mark.parametrize("seed", each(range(1, 3), in_ci=2))
 
 
 def with_managers(count: int, seed: int, body: Callable[[Simulation, SimSwarm], Awaitable[None]]) -> None:
@@ -51,7 +52,7 @@ async def joined(sim: Simulation, swarm: SimSwarm, known: set[str]) -> Machine:
 
 @pytest.mark.ci
 @seeds
-@pytest.mark.parametrize("count", [3, 5])
+@pytest.mark.parametrize("count", first_in_ci([3, 5]))
 @pytest.mark.parametrize("leader", [False, True], ids=["follower", "leader"])
 @pytest.mark.parametrize("reported", [False, True], ids=["nameless", "reported"])
 def test_a_manager_and_then_its_successor_are_lost_with_their_disks(
@@ -169,6 +170,7 @@ def test_a_recovery_that_loses_the_overlay_networks_is_no_success() -> None:
     with_managers(3, 1, body)
 
 
+@pytest.mark.slow
 @seeds
 def test_managers_that_a_recovered_swarm_goes_on_without_are_replaced(seed: int) -> None:
     """However many they are: nobody waits for them to come back."""
@@ -210,6 +212,7 @@ def test_a_machine_that_hangs_is_told_of_at_once(seed: int, group: str) -> None:
     with_managers(3, seed, body)
 
 
+@pytest.mark.slow
 @seeds
 def test_a_workload_is_seen_through_the_new_leader_when_the_old_one_hangs(seed: int) -> None:
     """It was called unreachable, though the others had elected one."""

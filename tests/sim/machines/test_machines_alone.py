@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
@@ -118,6 +120,7 @@ def simulated(body: Callable[[Site], Awaitable[None]], folder: Path) -> None:
     run(main)
 
 
+@pytest.mark.slow
 def test_hundreds_are_made_at_once_and_said_in_one_line(tmp_path: Path) -> None:
     """semantics.md W8."""
 

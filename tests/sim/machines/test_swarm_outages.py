@@ -15,6 +15,7 @@ from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.faults import _Engine
 from tests.sim.loop import run
 from tests.sim.own_hosts import A, B, C, D, Site, managers, new_site, on_hosts, workers
+from tests.sim.seeds import first_in_ci
 from tests.sim.stack_files import request, service, shop
 
 ANN, MANAGERS = Caller("ann"), Key.parse("group/managers")
@@ -52,13 +53,15 @@ async def refusal(sim: Simulation, cluster: str = "prod") -> str:
 @ORIGINS
 @pytest.mark.parametrize(
     ("state", "error", "cause"),
-    [
-        ("inactive", "", "none of its known managers manages the Swarm now"),
-        ("error", "certificate has expired", "none of its known managers manages the Swarm now"),
-        ("pending", "", "the managers are starting"),
-        ("pending", "The swarm does not have a leader", "the Swarm has no quorum"),
-        ("locked", "Swarm is encrypted", "the Swarm is locked"),
-    ],
+    first_in_ci(
+        [
+            ("inactive", "", "none of its known managers manages the Swarm now"),
+            ("error", "certificate has expired", "none of its known managers manages the Swarm now"),
+            ("pending", "", "the managers are starting"),
+            ("pending", "The swarm does not have a leader", "the Swarm has no quorum"),
+            ("locked", "Swarm is encrypted", "the Swarm is locked"),
+        ]
+    ),
 )
 def test_a_known_swarm_stays_one_whatever_its_engine_says(
     monkeypatch: pytest.MonkeyPatch, origin: str, state: str, error: str, cause: str
@@ -186,6 +189,7 @@ def test_the_lost_manager_of_the_settings_has_a_way_out() -> None:
     run(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_rebuilt", [False, True])
 def test_the_way_out_after_the_loss_of_the_only_host_works(is_rebuilt: bool) -> None:
     async def body(site: Site) -> None:
@@ -206,6 +210,7 @@ def test_the_way_out_after_the_loss_of_the_only_host_works(is_rebuilt: bool) -> 
     on_hosts(body)
 
 
+@pytest.mark.slow
 def test_the_way_out_after_the_loss_of_the_only_machine_works() -> None:
     async def main() -> None:
         sim, documents = simulation(1), (controller.managers(), controller.workers(1), workload(count=1))

@@ -263,6 +263,7 @@ def test_a_plain_engine_is_cleaned_even_if_its_disk_cannot_be_measured() -> None
 # --- The watch
 
 
+@pytest.mark.slow
 def test_a_nearly_full_disk_alerts_once_until_it_is_down_to_the_lower_level() -> None:
     async def body(site: Site) -> None:
         site.pull("app:1", size=10)

@@ -69,6 +69,7 @@ async def test_a_healthy_swarm_has_no_findings_and_stays_as_it_is(shop):
     assert [one.key for one in await shop.sim.store.list("")] == documents
 
 
+@pytest.mark.slow
 @with_database
 async def test_each_fault_names_its_node(shop):
     node, hosts = shop.workers[0], shop.sim.world.probes.hosts
@@ -334,6 +335,7 @@ async def test_a_missed_checkup_runs_late(shop):
 # --- Plans
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_plan_warns_of_the_subnet_that_it_fills(shop):
     async def notes() -> list[str]:

@@ -41,6 +41,7 @@ def test_a_scheduled_job_with_a_pinned_volume_is_an_outage_of_the_plan() -> None
     maintained(test)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("code", "alerts"), [(0, []), (1, ["MaintenanceStopped"])])
 def test_an_outage_of_the_plan_needs_a_user_only_if_the_round_stops(code: int, alerts: list[str]) -> None:
     async def test(fleet: Fleet) -> None:
@@ -56,6 +57,7 @@ def test_an_outage_of_the_plan_needs_a_user_only_if_the_round_stops(code: int, a
     maintained(test)
 
 
+@pytest.mark.slow
 def test_a_finished_run_does_not_hold_up_a_round() -> None:
     async def test(fleet: Fleet) -> None:
         job = await fleet.core.runs.start(RunRequest("web", "ann", command=("sh", "-c", "exit 0")))
@@ -113,6 +115,7 @@ def test_cancelling_a_stopped_round_waits_for_a_command_that_still_runs() -> Non
     maintained(test)
 
 
+@pytest.mark.slow
 def test_a_plan_has_the_next_round_and_a_stopped_round_names_its_outage() -> None:
     async def test(fleet: Fleet) -> None:
         [plan] = await fleet.site.plan(scheduled(workers(D, E)))

@@ -1,10 +1,13 @@
 """A node's kills for memory become a problem and an alert."""
 
+import pytest
+
 from skep.model.memory_kills import ClusterKills, KillCount, NodeKills
 from skep.planner.disks.memory_kills import KILLED, REPORTED_S, with_counts
 from tests.sim.maintenance.test_cleaning import CHECK_S, Site, on_site
 
 
+@pytest.mark.slow
 def test_new_kills_alert_once_even_if_the_leader_changes() -> None:
     async def body(site: Site) -> None:
         async def causes(after_s: float = CHECK_S + 60) -> list[str]:

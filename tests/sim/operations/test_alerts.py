@@ -89,6 +89,7 @@ def test_a_killed_node_is_one_alert_and_one_resolution() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 def test_deploys_removals_and_repairs_that_go_well_wake_nobody() -> None:
     async def main() -> None:
         sim = simulation(1)
@@ -107,6 +108,7 @@ def test_deploys_removals_and_repairs_that_go_well_wake_nobody() -> None:
     run(main)
 
 
+@pytest.mark.slow
 def test_a_receiver_that_is_down_for_ten_minutes_misses_nothing_and_delays_nobody() -> None:
     async def body(site: Site) -> None:
         site.senders.down.add("ops")

@@ -321,6 +321,7 @@ def test_only_an_unfinished_job_runs_after_a_start(mode: str, command: str) -> N
     simulated(body)()
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_deploy_of_a_stopped_stack_runs_nothing_and_succeeds_only_after_the_start(project: Project) -> None:
     async def result() -> str:
@@ -348,6 +349,7 @@ async def test_a_deploy_of_a_stopped_stack_runs_nothing_and_succeeds_only_after_
     assert project.mounted("shop_web", "Config")[2] == b"second"
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_deploy_passes_a_stopped_service_but_not_a_job_that_must_run_first(project: Project) -> None:
     with_dependencies(project)

@@ -493,6 +493,7 @@ def test_a_drain_is_cancelled_if_its_constraint_is_removed() -> None:
     on_a_swarm(body)
 
 
+@pytest.mark.slow
 def test_releases_and_growth_continue_while_a_drained_machine_is_down() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         await drain(sim, core, node)
@@ -532,6 +533,7 @@ def test_a_workload_can_be_scaled_during_a_drain() -> None:
     on_a_swarm(body)
 
 
+@pytest.mark.slow
 def test_a_machine_that_vanishes_during_its_drain_is_replaced() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         await core.nodes.drain(node.name, "", Caller("ada"))

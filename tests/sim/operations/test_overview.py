@@ -93,6 +93,7 @@ def test_a_healthy_cluster_has_replicas_and_reservations(kind: str) -> None:
     simulated(body, kind)
 
 
+@pytest.mark.slow
 def test_without_watchers_only_real_problems_become_events() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         await sim.apply(workers(2, Note="new"), workload(count=4, image="web:2"))
@@ -177,6 +178,7 @@ def test_a_machine_that_stops_twice_causes_no_crash_loop() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["formed", "settings"])
 def test_a_hanging_manager_leaves_the_last_known_data(kind: str) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
@@ -193,6 +195,7 @@ def test_a_hanging_manager_leaves_the_last_known_data(kind: str) -> None:
     simulated(body, kind)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("during_repair", [False, True])
 def test_nothing_is_resolved_while_the_only_manager_is_gone(during_repair: bool) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
@@ -213,6 +216,7 @@ def test_nothing_is_resolved_while_the_only_manager_is_gone(during_repair: bool)
     simulated(body)
 
 
+@pytest.mark.slow
 def test_an_outage_does_not_resolve_other_problems() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         await sim.apply(workload("big", 1) | {"Constraints": ["node.labels.disk==ssd"]})
@@ -225,6 +229,7 @@ def test_an_outage_does_not_resolve_other_problems() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 def test_an_engine_is_declared_lost_at_the_announced_time() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.alone["e1"].cut(60)
@@ -265,6 +270,7 @@ def test_machines_outside_a_swarm_are_listed_until_deleted() -> None:
     simulated(body, "empty")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["formed", "engines"])
 def test_the_running_build_of_a_tag_is_shown_through_a_rollout(kind: str) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
@@ -397,6 +403,7 @@ def test_a_failure_in_the_overview_stops_nothing_else(part: str, error: Exceptio
     simulated(body, "engines")
 
 
+@pytest.mark.slow
 def test_a_restart_keeps_the_ages_of_problems_and_repeats_no_event() -> None:
     async def main() -> None:
         sim = farm(1, 3, None)
@@ -436,6 +443,7 @@ def test_a_long_job_causes_work_only_at_resyncs() -> None:
     simulated(body, "engines")
 
 
+@pytest.mark.slow
 def test_a_failed_machine_does_not_speed_up_the_polling_for_watchers() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.cut(sim.world.group("workers")[0], 200)
@@ -449,6 +457,7 @@ def test_a_failed_machine_does_not_speed_up_the_polling_for_watchers() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 def test_a_change_during_an_outage_shows_in_the_service() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.cut(sim.world.group("managers")[0], 200)
@@ -497,6 +506,7 @@ async def told(sim: Simulation, seconds: float) -> set[tuple[str, str, str]]:
     return found
 
 
+@pytest.mark.slow
 def test_scaling_is_named_and_repeats_no_error_of_a_recovered_machine() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.stop(sim.world.group("workers")[0])
@@ -533,6 +543,7 @@ def test_a_rollback_inherits_no_problem_of_the_failed_release(kind: str) -> None
     simulated(body, kind)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("images", "quiet_s", "command"),
     [

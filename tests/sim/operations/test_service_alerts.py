@@ -20,6 +20,7 @@ from tests.sim.controller import workload
 from tests.sim.data.transfer_run import BACKUP, Shop, with_shop
 from tests.sim.loop import run
 from tests.sim.operations.test_alerts import OPS, Site, simulated
+from tests.sim.seeds import first_in_ci
 from tests.sim.stack_files import SHOP, request, service, shop
 
 ANN, WEB = Caller("ann"), Key(Kind.WORKLOAD, "shop_web")
@@ -55,12 +56,14 @@ async def deploy(core: ControlPlane, *services: StackService) -> None:
 
 @pytest.mark.parametrize(
     "remedy",
-    [
-        lambda core: core.commands.retry(SHOP, ANN),
-        lambda core: core.commands.retry(WEB, ANN),
-        lambda core: core.lifecycle.carry_out("restart", SHOP, (), ANN),
-        lambda core: deploy(core, server(note="new")),
-    ],
+    first_in_ci(
+        [
+            lambda core: core.commands.retry(SHOP, ANN),
+            lambda core: core.commands.retry(WEB, ANN),
+            lambda core: core.lifecycle.carry_out("restart", SHOP, (), ANN),
+            lambda core: deploy(core, server(note="new")),
+        ]
+    ),
     ids=["stack retry", "workload retry", "restart", "changed spec"],
 )
 def test_a_dead_server_is_one_alert_until_a_user_starts_it(remedy: Callable[[ControlPlane], Awaitable[Any]]) -> None:
@@ -325,6 +328,7 @@ def test_a_fixed_error_does_not_return_when_a_node_reboots() -> None:
 # --- Jobs
 
 
+@pytest.mark.slow
 def test_a_job_that_can_no_longer_start_is_one_alert() -> None:
     async def body(site: Site) -> None:
         async with site.sim.running():

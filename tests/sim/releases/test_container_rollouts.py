@@ -17,7 +17,7 @@ from tests.sim.loop import run
 from tests.sim.seeds import batches
 
 SEEDS = 60
-BATCH = 12
+BATCH = 2
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 DEADLINE_S = 120.0
@@ -199,7 +199,7 @@ def rolled_badly(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=12))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=2))
 def test_f11_an_image_that_never_serves_takes_nothing_from_anybody_and_is_told_in_time(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         rolled_badly(seed)

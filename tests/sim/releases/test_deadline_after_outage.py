@@ -52,6 +52,7 @@ async def _silence(farm: Farm, for_s: float) -> None:
     await farm.clock.sleep(for_s)
 
 
+@pytest.mark.slow
 def test_w46_a_roll_goes_on_when_no_engine_answered_for_longer_than_its_deadline() -> None:
     async def body(farm: Farm) -> None:
         await farm.up(6, Updating=SLOW)
@@ -90,6 +91,7 @@ def test_w46_a_roll_goes_on_when_the_only_engine_it_may_be_on_was_lost_for_longe
     farmed(body, engines=3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_away", [True, False])
 def test_w47_a_bad_roll_goes_back_nevertheless(is_away: bool) -> None:
     """A minute and its MinReady after that, and no more."""
@@ -118,6 +120,7 @@ def test_w47_a_bad_roll_goes_back_nevertheless(is_away: bool) -> None:
     assert not done.world.violations, done.world.violations[0]
 
 
+@pytest.mark.slow
 def test_w46_engines_that_blink_put_off_no_deadline() -> None:
     """Ten seconds of silence in each half minute."""
 

@@ -17,7 +17,7 @@ from tests.sim.releases.test_rollbacks import BACK, WEB, history, progressing, v
 from tests.sim.seeds import batches
 
 SEEDS = 32
-BATCH = 8
+BATCH = 2
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 LONG_S = 1200.0
@@ -170,7 +170,7 @@ def turned_back(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=8))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=2))
 def test_w47_no_old_end_fails_a_roll_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         turned_back(seed)

@@ -11,6 +11,7 @@ from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
 from tests.sim.releases.test_swarm_rollbacks import of_web, served, stated
+from tests.sim.seeds import first_in_ci
 
 WEB = Key(Kind.WORKLOAD, "web")
 GOOD, BAD = workload("web", 5, "web:1"), "web:2"
@@ -112,7 +113,7 @@ def test_whatever_becomes_of_a_failed_release_its_next_try_takes_no_more_away(
     run(main, HOUR_S)
 
 
-@pytest.mark.parametrize("count", [3, 7])
+@pytest.mark.parametrize("count", first_in_ci([3, 7]))
 def test_a_failed_release_with_another_count_keeps_the_last_good_one(count: int) -> None:
     async def main() -> None:
         sim = simulation(seed=1)

@@ -73,6 +73,7 @@ def test_in_the_middle_of_a_roll_nobody_is_replaced_any_more() -> None:
     _paused(body)
 
 
+@pytest.mark.slow
 def test_what_is_lost_and_what_is_added_is_as_it_was_before_the_roll() -> None:
     async def body(sim: Simulation) -> None:
         new = _of_the_second(await _workers(sim))

@@ -4,15 +4,18 @@ import pytest
 
 from skep.model.spec import Key, Kind
 from tests.fakes import docker_hub
+from tests.sim.seeds import first_in_ci
 from tests.sim.stack_project import Project, simulated
 
 IMAGE = "team/web:2"
 
 
-@pytest.mark.parametrize("is_release", [False, True])
+@pytest.mark.parametrize("is_release", first_in_ci([False, True]))
 @pytest.mark.parametrize(
     ("place", "words"),
-    [("lookup", docker_hub.LIMIT), ("new engine", docker_hub.LIMIT), ("old engine", "such as a pull limit")],
+    first_in_ci(
+        [("lookup", docker_hub.LIMIT), ("new engine", docker_hub.LIMIT), ("old engine", "such as a pull limit")]
+    ),
 )
 def test_the_limit_is_named_and_no_push_is_advised(place: str, words: str, is_release: bool) -> None:
     async def body(p: Project) -> None:

@@ -173,6 +173,7 @@ def test_undoing_a_half_placed_rollout_stops_one_more_at_most() -> None:
     starting_from(paced, body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("unavailable", [0, 1])
 def test_min_ready_bounds_the_cost_of_a_late_crash(unavailable: int) -> None:
     async def body(sim: Simulation) -> None:
@@ -216,6 +217,7 @@ def test_no_canary_shares_data_or_host_ports(shared: Spec) -> None:
     starting_from(spec, body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("replica_start_s", "generation"), [(7, 2), (3000, 3)], ids=["good", "stalled"])
 def test_the_rollout_deadline_starts_after_the_canary(replica_start_s: float, generation: int) -> None:
     async def body(sim: Simulation) -> None:

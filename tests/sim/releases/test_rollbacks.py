@@ -203,6 +203,7 @@ def test_w47_a_pause_of_people_is_not_ended_by_a_newer_spec_and_takes_over_that_
     badly("web:ends", body)
 
 
+@pytest.mark.slow
 def test_w47_a_rollback_that_fails_is_not_rolled_back_but_stands_still() -> None:
     """F11: what served once serves no more."""
 

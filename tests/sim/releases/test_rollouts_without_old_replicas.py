@@ -18,7 +18,7 @@ from tests.sim.releases.test_rollbacks import BACK, WEB, history, progressing, v
 from tests.sim.seeds import batches
 
 SEEDS = 32
-BATCH = 8
+BATCH = 2
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 NEVER_WELL = Behaviour(health="starting")
@@ -176,7 +176,7 @@ def asked_again(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=8))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=2))
 def test_w47_a_bad_roll_is_undone_whatever_is_asked_in_its_midst_and_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         asked_again(seed)

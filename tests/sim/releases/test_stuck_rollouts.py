@@ -46,6 +46,7 @@ async def stuck(farm: Farm, count: int = 8, image: str = "web:1", **more: object
     await farm.clock.sleep(60)
 
 
+@pytest.mark.slow
 def test_w45_what_is_added_to_a_roll_that_proves_nothing_serves_and_what_is_too_much_goes_of_the_new() -> None:
     async def body(farm: Farm) -> None:
         await stuck(farm)

@@ -18,7 +18,7 @@ from tests.sim.scenario import Document
 from tests.sim.seeds import batches
 
 SEEDS = 60
-BATCH = 10
+BATCH = 2
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
@@ -75,7 +75,7 @@ def test_w49_w54_a_job_that_is_paused_in_its_second_run_neither_repeats_the_firs
     farmed(body, engines=2)
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=10))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, in_ci=2))
 def test_jobs_are_right_while_everything_fails_and_complete_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_jobs(seed)

@@ -92,6 +92,7 @@ async def test_a_copy_has_the_secrets_and_networks_of_its_service_and_takes_no_t
     assert not any(b"migrate" in one.value for one in await shop.sim.store.list(""))
 
 
+@pytest.mark.slow
 @with_database
 async def test_three_successes_and_one_failure_are_kept(shop):
     job, runs = await with_job(shop, "exit 3"), []
@@ -147,6 +148,7 @@ async def test_a_run_fails_when_its_node_is_down_and_starts_nowhere_else(shop):
     assert len(started(shop, run)) == 1
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_run_that_waits_for_a_paused_node_fails_and_does_not_start_later(shop):
     await with_job(shop)
@@ -255,6 +257,7 @@ async def test_freeing_the_stack_lets_a_run_end_and_then_removes_it(shop):
 NEVER_SOON = {"x-skep": {"schedule": "0 0 29 2 *"}}
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_failed_run_is_a_problem_until_one_succeeds(shop):
     job = await with_job(shop, "exit 3", **NEVER_SOON)
@@ -272,6 +275,7 @@ async def test_a_failed_run_is_a_problem_until_one_succeeds(shop):
     assert await shop.problems() == {}
 
 
+@pytest.mark.slow
 @with_database
 async def test_a_failed_run_is_no_problem_without_a_schedule(shop):
     job = await with_job(shop, "exit 3", **NEVER_SOON)

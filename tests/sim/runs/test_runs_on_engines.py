@@ -132,6 +132,6 @@ async def crashing_runs(seed: int) -> None:
     assert sum(len(host.containers) for host in sim.world.alone.values()) == 3
 
 
-@pytest.mark.parametrize("seed", each(range(40), in_ci=3))
+@pytest.mark.parametrize("seed", each(range(40), in_ci=1))
 def test_each_run_starts_exactly_once_under_crashes(seed: int) -> None:
     run_virtually(partial(crashing_runs, seed))

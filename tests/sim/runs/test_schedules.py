@@ -234,6 +234,7 @@ def test_change_of_a_schedule_does_not_run_a_completed_job_again() -> None:
     simulated(body)()
 
 
+@pytest.mark.slow
 def test_overview_follows_runs_and_the_pause_of_a_stack() -> None:
     async def shown(project: Project) -> Any:
         await project.sim.clock.sleep(2)
@@ -291,7 +292,8 @@ MONTH = (
 )
 
 
-@pytest.mark.parametrize("seed", each(range(20), in_ci=1))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(20))
 def test_each_due_time_of_a_month_runs_once_or_is_recorded(seed: int) -> None:
     """Each fault strikes in the middle of a due time's work. The month includes a change of the clocks."""
 

@@ -58,6 +58,7 @@ async def test_the_dump_of_a_failed_set_restores_only_its_database(app: Applicat
     assert await listed_dumps(app) == []
 
 
+@pytest.mark.slow
 @with_application
 async def test_a_failed_release_of_another_service_delays_no_dump(app: Application) -> None:
     await app.open()
@@ -111,6 +112,7 @@ async def test_a_restore_of_services_takes_the_newest_backup_of_them(app: Applic
         await app.plan(RESTORE, selected=("web",))
 
 
+@pytest.mark.slow
 @with_application
 async def test_a_broken_restore_of_a_service_advises_no_wider_one(app: Application) -> None:
     await app.open()
@@ -122,6 +124,7 @@ async def test_a_broken_restore_of_a_service_advises_no_wider_one(app: Applicati
     await app.result()
 
 
+@pytest.mark.slow
 @with_alerts
 async def test_a_schedule_that_cannot_freeze_stops_once_a_day(app: Application) -> None:
     system = await open_frozen(app)

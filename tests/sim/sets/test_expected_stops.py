@@ -39,6 +39,7 @@ async def test_a_freeze_that_times_out_is_repeated_once(app: Application) -> Non
     check_sets(app, 2)
 
 
+@pytest.mark.slow
 def test_plans_and_status_name_the_file_that_needs_a_stop() -> None:
     async def body(app: Application) -> None:
         app.policy["schedule"] = "@yearly"

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from skep.planner.backups.parents import DAY_S
 from tests.sim.sets.application import BACKUP, UPLOADS, Application, with_application
 from tests.sim.sets.test_frequent import frequent, open_frequent
@@ -17,6 +19,7 @@ def a_week_later(document):
     return replace(document, parents=(replace(parent, full_read_s=parent.full_read_s - 7 * DAY_S),))
 
 
+@pytest.mark.slow
 @with_application
 async def test_frequent_backups_leave_the_weekly_read_to_another(app: Application) -> None:
     system = await open_frequent(app)

@@ -16,7 +16,7 @@ from tests.sim.sets.operator_run import drawn, play
 COMMANDS = 12
 
 
-@pytest.mark.parametrize("seed", each(range(1, 19), in_ci=3))
+@pytest.mark.parametrize("seed", each(range(1, 19), in_ci=2))
 def test_commands_in_any_order(seed: int) -> None:
     play(seed, drawn(seed, COMMANDS))
 

@@ -118,6 +118,7 @@ def test_failing_orders_are_one_alert_and_fail_no_release() -> None:
     counted(body)
 
 
+@pytest.mark.slow
 def test_requests_without_a_router_count_only_during_downtime() -> None:
     async def body(shop: Shop, site: Site) -> None:
         proxy = shop.containers()[0]
@@ -141,6 +142,7 @@ def test_requests_without_a_router_count_only_during_downtime() -> None:
     counted(body)
 
 
+@pytest.mark.slow
 def test_a_gap_that_no_probe_meets_is_downtime() -> None:
     async def body(shop: Shop, site: Site) -> None:
         site.probes.sites["https://shop.test/"] = lambda: 200

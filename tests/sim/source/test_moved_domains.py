@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from skep.model.spec import StackSpec
 from tests.sim.source.followed import BOB, Followed, scenario, stack
 
@@ -11,6 +13,7 @@ def routed(name: str, domain: str) -> StackSpec:
     return stack(name, **settings)
 
 
+@pytest.mark.slow
 @scenario
 async def test_one_push_moves_or_swaps_domains(site: Followed) -> None:
     site.swarm.objects.create("network", {"Name": "proxy", "Driver": "overlay"})

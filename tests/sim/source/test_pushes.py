@@ -7,6 +7,7 @@ import pytest
 from skep.model.errors import Fault, RefusedError
 from skep.model.spec import StackSpec
 from tests.fakes.engine import FakeEngine
+from tests.sim.seeds import first_in_ci
 from tests.sim.source.followed import BAD, BOB, INTERVAL_S, UNBUILT, Followed, play, scenario, stack
 from tests.sim.stack_files import SHOP
 
@@ -220,7 +221,7 @@ async def test_the_source_of_a_rebuilt_site_stays_paused(site: Followed) -> None
 # --- Changes by hand
 
 
-@pytest.mark.parametrize("how", ["rollback", "deploy", "docker"])
+@pytest.mark.parametrize("how", first_in_ci(["rollback", "deploy", "docker"]))
 def test_a_change_by_hand_stays_until_a_commit_changes_that_stack(how: str) -> None:
     async def steps(site: Followed) -> None:
         await site.push(ONE)
@@ -249,7 +250,7 @@ async def test_a_stack_that_was_removed_by_hand_returns_only_by_a_sync(site: Fol
     assert (await site.sync(), site.images()) == ("synced", {"web": "web:1"})
 
 
-@pytest.mark.parametrize("image", [BAD, UNBUILT])
+@pytest.mark.parametrize("image", first_in_ci([BAD, UNBUILT]))
 def test_a_fix_by_hand_stays_but_is_no_success_of_the_commit(image: str) -> None:
     async def steps(site: Followed) -> None:
         await site.push(ONE)

@@ -286,6 +286,7 @@ async def test_a_full_disk_holds_the_release_until_a_retry(site: Site) -> None:
     assert (site.running(), site.problems()) == ([TWO] * 3, [])
 
 
+@pytest.mark.slow
 @story
 async def test_a_node_that_cannot_get_the_build_does_not_stop_a_rollback(site: Site) -> None:
     site.web["deploy"] = {"replicas": 1, "placement": {"constraints": ["node.role == manager"]}}

@@ -1,5 +1,7 @@
 """A domain's history through outages, killed leaders and its removal, and the writes that it costs."""
 
+import pytest
+
 from skep.model.domain_history import DomainHistoryView
 from skep.model.spec import Key
 from skep.model.views import Caller
@@ -30,6 +32,7 @@ async def states(project: Project) -> list[str]:
     return [change.state for change in (await history(project)).changes]
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_outage_survives_a_kill_and_the_gap_is_unknown(project: Project) -> None:
     clock = project.sim.clock

@@ -54,6 +54,7 @@ async def test_only_the_first_domain_restarts_and_no_plan_shows_its_labels(proje
     assert "traefik" not in str(project.swarm.services.named("shop_web").spec)
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_service_with_a_domain_never_completes(project: Project) -> None:
     add_network(project)
@@ -102,6 +103,7 @@ async def test_plan_warns_of_a_bypass_and_of_an_undefined_middleware(project: Pr
     assert (await project.send()).notes[2].endswith("for uploads, never for SQLite or a database's files")
 
 
+@pytest.mark.slow
 @simulated
 async def test_domain_of_another_stack_is_refused_until_that_gives_it_up(project: Project) -> None:
     add_network(project)
@@ -170,6 +172,7 @@ async def test_plan_names_a_lan_name_and_the_provider_docker(project: Project) -
     assert "wiki.lan: A name in a LAN gets no public certificate" in notes
 
 
+@pytest.mark.slow
 @simulated
 async def test_renamed_service_takes_its_domain_along_with_prune(project: Project) -> None:
     add_network(project)

@@ -10,6 +10,7 @@ from tests.sim.stack_project import Project, simulated
 RESYNCS = 4
 
 
+@pytest.mark.slow
 def test_more_idle_stacks_cause_no_more_calls(monkeypatch: pytest.MonkeyPatch) -> None:
     calls: Counter[str] = Counter()
 

@@ -29,6 +29,7 @@ async def ask(project: Project, verb: Verb, *services: str) -> None:
     await project.settle()
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_network_is_replaced_once_all_its_services_are_stopped(project: Project) -> None:
     network = await deploy_site(project)
@@ -64,6 +65,7 @@ async def test_an_unmanaged_service_keeps_its_network(project: Project) -> None:
     assert "first take guest off it" in plan.note
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_proxy_may_not_leave_the_network_of_the_domains(project: Project) -> None:
     network = await deploy_site(project, **{"x-skep": {"domain": "shop.test", "port": 8080}})

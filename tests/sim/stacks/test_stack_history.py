@@ -149,6 +149,7 @@ async def test_a_rollback_skips_a_deploy_that_was_rolled_back_unchanged(p: Proje
     assert (await history(p))[3:] == [("succeeded", "rollback to generation 1")]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_failed_deploy_restores_a_service_that_another_tool_added(p: Project) -> None:
     await p.deploy()

@@ -11,6 +11,7 @@ from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile
 from tests.sim.controller import managers, workers
 from tests.sim.loop import run
+from tests.sim.seeds import first_in_ci
 from tests.sim.stack_files import request
 from tests.sim.stack_project import Project
 
@@ -26,7 +27,7 @@ def stack(name: str, network: str, secret: str) -> list[SourceFile]:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("is_formed", [True, False])
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", first_in_ci([1, 2, 3]))
 def test_the_user_of_a_network_waits_for_its_maker(is_formed: bool, seed: int) -> None:
     async def main() -> None:
         project = Project(seed)

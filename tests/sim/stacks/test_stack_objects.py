@@ -165,6 +165,7 @@ async def test_a_deleted_stack_leaves_a_secret_that_another_stack_declares(p: Pr
     assert (p.names("secret"), p.names("config")) == ({"shared"}, {"blog_site"})
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_removal_of_a_network_in_use_is_retried(p: Project) -> None:
     await p.deploy()

@@ -272,6 +272,7 @@ async def test_only_the_affected_replicas_count_as_restarts(p: Project) -> None:
     assert (await p.deploy()).totals.restarts == 4
 
 
+@pytest.mark.slow
 @simulated
 async def test_replicas_that_a_failed_rollout_spared_do_not_restart(p: Project) -> None:
     await p.deploy()

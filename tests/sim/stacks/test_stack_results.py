@@ -105,6 +105,7 @@ async def test_a_slow_crash_loop_fails_the_release_of_a_workload(it: Shop) -> No
     assert await results(it, WEB) == ["succeeded", "failed"]
 
 
+@pytest.mark.slow
 def test_a_slow_crash_loop_on_a_plain_engine_does_not_end_a_wait() -> None:
     async def body(farm: Farm) -> None:
         farm.world.behaviours["web:ends"] = Behaviour(exits_after_s=12.0)

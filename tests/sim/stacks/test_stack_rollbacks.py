@@ -112,6 +112,7 @@ async def test_a_rollback_neither_retries_nor_removes_a_kept_job_that_failed(p: 
     assert (runs(p), image(p, "web"), (await p.core.status.view(SHOP)).converged) == (1, "web:1", False)
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_migration_that_fails_after_the_deploy_shows_in_the_history(p: Project) -> None:
     p.file["services"]["migrate"] = {"image": "web:1", "deploy": ONCE}

@@ -99,6 +99,7 @@ def test_a_failed_pull_leaves_the_only_replica_running() -> None:
     farmed(body)
 
 
+@pytest.mark.slow
 def test_old_versions_of_a_config_are_collected() -> None:
     async def body(farm: Farm) -> None:
         for version in range(14):

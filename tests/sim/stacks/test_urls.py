@@ -1,5 +1,7 @@
 """A service's URL in plans, deploys and views."""
 
+import pytest
+
 from skep.model.spec import Key
 from tests.sim.stack_project import Project, simulated
 
@@ -24,6 +26,7 @@ async def test_a_url_is_planned_and_restarts_nothing(project: Project) -> None:
         assert "hunter2" not in repr((plan, view, await project.core.status.history(Key.parse("stack/shop"), True)))
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_wrong_label_is_never_confirmed_or_rolled_back(project: Project) -> None:
     sim, urls, status = project.sim, project.core.urls, 200
