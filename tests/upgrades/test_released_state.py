@@ -26,10 +26,15 @@ REVISION = ("generation", "who", "whenSeconds", "why", "removed", "spec", "resul
 """Fields of the API that hold facts. The others are messages, which a release may reword."""
 
 NEWEST = max(RECORDED, key=release_order)
+IN_CI = {(min(RECORDED, key=release_order), "sqlite"), *((NEWEST, store) for store in STORES)}
+"""A server costs several seconds, so .ci/run serves only the oldest and the newest release. It reads all."""
 SERVED = [
-    pytest.param(release, store, marks=() if store == "sqlite" or release == NEWEST else pytest.mark.slow)
+    pytest.param(release, store, marks=() if (release, store) in IN_CI else pytest.mark.slow)
     for release in RECORDED
     for store in STORES
+]
+SERVED_FROM_SQLITE = [
+    pytest.param(release, marks=() if (release, "sqlite") in IN_CI else pytest.mark.slow) for release in RECORDED
 ]
 
 
@@ -99,7 +104,7 @@ async def test_the_server_shows_the_same_and_changes_nothing(release: str, store
         assert (skep.acts, machine_files(skep.state)) == ([], machine_files(skep.recording / "state"))
 
 
-@pytest.mark.parametrize("release", RECORDED)
+@pytest.mark.parametrize("release", SERVED_FROM_SQLITE)
 async def test_the_same_files_change_nothing_and_rotate_nothing(release: str) -> None:
     told = told_by(release)
     async with upgraded(release) as skep, skep.serving():
@@ -116,7 +121,7 @@ async def test_the_same_files_change_nothing_and_rotate_nothing(release: str) ->
         assert await shown(skep) == facts(told["views"])
 
 
-@pytest.mark.parametrize("release", RECORDED)
+@pytest.mark.parametrize("release", SERVED_FROM_SQLITE)
 async def test_paused_changes_roll_out_after_a_resume(release: str) -> None:
     """This also proves that the other tests would notice an update or a replaced machine."""
     async with upgraded(release) as skep, skep.serving():
