@@ -30,6 +30,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         server.run(front.stop())
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(shutil.which("curl") is None, reason="there is no curl")
 def test_every_command_works_in_its_order(whole: Running) -> None:
     assert len(COMMANDS) >= 10

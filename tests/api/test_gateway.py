@@ -29,6 +29,7 @@ from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.api.shared_servers import PATIENT, Server, seen, serving
 from tests.server_thread import DEADLINE_S
+from tests.sim.seeds import first_in_ci
 
 WEB = "/v1/workloads/web"
 SCALE, EXEC = f"{WEB}/scale", f"{WEB}.3/exec"
@@ -119,6 +120,7 @@ async def test_a_change_is_made_by_the_leader_in_the_clients_name(a: Server, b: 
     assert (a.front.asked_by[1], a.front.reasons[1], b.front.asked_by) == (a.front.asked_by[0], "läuft", [])
 
 
+@pytest.mark.slow
 async def test_routes_about_the_server_stay_local(a: Server, b: Server) -> None:
     paths = ("/healthz", "/readyz", "/v1/session", "/v1/leader", "/metrics")
     answers = {path: await b.ask("GET", path) for path in paths}
@@ -144,6 +146,7 @@ async def test_a_follower_that_lost_the_store_alone_still_forwards(a: Server, b:
     assert answer.json()["Count"] == 7
 
 
+@pytest.mark.slow
 async def test_terminals_and_changes_outlast_a_followers_loss_of_the_store(a: Server, b: Server) -> None:
     opened, (calls, release) = await terminal(b), hold(a.front, "scale")
     change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
@@ -173,6 +176,7 @@ async def test_the_body_limit_applies_before_forwarding(a: Server, b: Server) ->
     assert answer.json()["faults"][0]["path"] == "files"
 
 
+@pytest.mark.slow
 async def test_an_event_stream_resumes_and_follows_through_a_follower(a: Server, b: Server) -> None:
     await a.front.tell(Event(1, 0.0, "workload/web", "Missing", ""))
     async with b.client.get("/v1/events/stream", headers={"Last-Event-ID": "1"}) as stream:
@@ -180,6 +184,7 @@ async def test_an_event_stream_resumes_and_follows_through_a_follower(a: Server,
         assert b"id: 1" not in await stream.content.readuntil(b"id: 2\n")
 
 
+@pytest.mark.slow
 async def test_a_log_is_closed_at_the_leader_when_its_client_leaves(a: Server, b: Server) -> None:
     a.front.containers.add("web.1").write("first line")
     async with b.client.get(f"{WEB}/logs?follow=true") as stream:
@@ -198,6 +203,7 @@ async def test_a_terminal_works_through_a_follower(a: Server, b: Server) -> None
     assert (opened.close_code, a.front.processes[0].size, a.front.asked_by[0][:3]) == (1000, (40, 120), "uid")
 
 
+@pytest.mark.slow
 async def test_a_terminal_that_is_not_read_is_slowed_until_it_closes(a: Server, b: Server) -> None:
     opened = await terminal(b)
     with pytest.raises(TimeoutError):
@@ -210,7 +216,7 @@ async def test_a_terminal_that_is_not_read_is_slowed_until_it_closes(a: Server, 
 # --- A hand-over
 
 
-@pytest.mark.parametrize("through", ["the leader", "a follower of a frozen leader"])
+@pytest.mark.parametrize("through", first_in_ci(["the leader", "a follower of a frozen leader"]))
 async def test_streams_polls_and_terminals_end_with_the_term(a: Server, b: Server, through: str) -> None:
     server = a if through == "the leader" else b
     a.front.containers.add("web.1")
@@ -225,6 +231,7 @@ async def test_streams_polls_and_terminals_end_with_the_term(a: Server, b: Serve
     assert ((await opened.receive(DEADLINE_S)).data, (await poll).json()) == (1012, [])
 
 
+@pytest.mark.slow
 async def test_a_new_front_gets_new_routes(a: Server) -> None:
     assert (await a.ask("GET", WEB)).status == 200
     a.front = FrontDouble()
@@ -306,6 +313,7 @@ async def test_a_stopping_follower_ends_its_streams_and_waits(a: Server, b: Serv
     assert "skep is stopping" in (await poll).json()["error"]
 
 
+@pytest.mark.slow
 async def test_take_responds_when_the_server_leads(a: Server, b: Server) -> None:
     taking = asyncio.create_task(b.ask("POST", "/v1/leader/take"))
     await seen(lambda: b.asked)
@@ -333,7 +341,9 @@ async def renewing(server: Server, until: "asyncio.Future[Any]") -> None:
         await asyncio.wait([until], timeout=0.02)
 
 
-@pytest.mark.parametrize("fault", ["connection refused", "it does not respond", "the server there does not lead"])
+@pytest.mark.parametrize(
+    "fault", first_in_ci(["connection refused", "it does not respond", "the server there does not lead"])
+)
 async def test_a_follower_does_not_wait_for_a_live_leader_that_it_cannot_reach(
     tmp_path: Path, refusing: socket.socket, frozen: socket.socket, fault: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -351,6 +361,7 @@ async def test_a_follower_does_not_wait_for_a_live_leader_that_it_cannot_reach(
         assert (await c.ask("GET", "/v1/leader")).json()["leaderError"] == fault
 
 
+@pytest.mark.slow
 async def test_arrived_requests_end_when_the_leader_falls_silent(
     a: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -380,6 +391,7 @@ async def test_arrived_requests_end_when_the_leader_falls_silent(
     assert "the outcome is unknown" in change.json()["error"]
 
 
+@pytest.mark.slow
 async def test_a_starting_leader_is_waited_for_while_it_renews(
     a: Server, b: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -427,6 +439,7 @@ async def test_without_a_store_changes_and_terminals_fail_at_once(a: Server, b: 
     assert a.front.asked_by == []
 
 
+@pytest.mark.slow
 async def test_a_full_store_counts_as_lost_and_its_data_ages(a: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     """Such a store still responds to reads, so its own age stays 0."""
     await a.ask("GET", WEB)
@@ -466,6 +479,7 @@ async def test_without_the_former_leader_reads_come_from_the_copy(frozen: socket
         assert "cannot use the store" in (await c.ask("GET", WEB)).json()["error"]
 
 
+@pytest.mark.slow
 async def test_a_stale_stream_has_a_snapshot_and_ends_with_the_outage(a: Server, b: Server) -> None:
     a.lose_store()
     b.lose_store()

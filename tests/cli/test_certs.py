@@ -59,6 +59,7 @@ def test_what_is_made_is_told_and_listed(folder: Path) -> None:
     check_golden("certs", "".join(shown(folder, one) for one in told))
 
 
+@pytest.mark.slow
 def test_json_says_all_of_it(folder: Path) -> None:
     before_s = int(time.time())
     (ca,) = json.loads(skep(folder, "ca", "-o", "json").out)
@@ -80,6 +81,7 @@ def test_json_says_all_of_it(folder: Path) -> None:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["ca", "server", "client", "renew", "ls"])
 def test_help(folder: Path, command: str) -> None:
     check_golden(f"certs-{command}-help", skep(folder, command, "--help").out)
@@ -104,6 +106,7 @@ def test_export_writes_only_usable_client_certificates(folder: Path, tmp_path: P
         pkcs12.load_key_and_certificates(file.read_bytes(), None)
 
 
+@pytest.mark.slow
 def test_a_folder_of_ones_own(folder: Path, tmp_path: Path) -> None:
     own = tmp_path / "own"
     assert skep(folder, "ca", "--dir", str(own)).code == 0
@@ -128,6 +131,7 @@ def test_what_is_there_stays(folder: Path) -> None:
     assert content(folder).keys() == before.keys()
 
 
+@pytest.mark.slow
 def test_whoever_wants_to_renew_the_ca_is_told_what_makes_a_new_one(folder: Path) -> None:
     skep(folder, "ca")
     skep(folder, "client", "ann")
@@ -140,6 +144,7 @@ def test_whoever_wants_to_renew_the_ca_is_told_what_makes_a_new_one(folder: Path
     assert content(folder) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "told"),
     [
@@ -161,11 +166,13 @@ def test_a_failure_is_a_sentence(folder: Path, words: list[str], told: str) -> N
     assert not folder.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [["--days", "0"], ["--days", "36501"], ["--days", "x"], ["--role", "none"]])
 def test_wrong_usage(folder: Path, words: list[str]) -> None:
     assert skep(folder, "client", "ann", *words).code == 2
 
 
+@pytest.mark.slow
 def test_what_expires_soon_is_told(folder: Path) -> None:
     skep(folder, "ca")
     skep(folder, "client", "ann", "--days", "20")
@@ -177,6 +184,7 @@ def test_what_expires_soon_is_told(folder: Path) -> None:
     assert skep(folder, "ls", "--check", "20", "-o", "json").out == skep(folder, "ls", "-o", "json").out
 
 
+@pytest.mark.slow
 def test_what_has_expired_or_is_of_no_use_is_told_too(folder: Path) -> None:
     past = CertificateFolder(folder)
     long_ago_s = time.time() - 100 * DAY_S

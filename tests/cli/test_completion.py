@@ -8,6 +8,7 @@ from skep.model.spec import Key
 from skep.model.views import ClusterView
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import PROGRAM, Shell
+from tests.sim.seeds import first_in_ci
 
 TRIES_MAX = 20
 
@@ -26,27 +27,29 @@ def _offered(shell: Shell, *words: str) -> list[str]:
 
 @pytest.mark.parametrize(
     ("words", "wanted"),
-    [
-        (("st",), ["status", "stack", "store"]),
-        (("stack", "rm", ""), ["shop"]),
-        (("stack", "logs", "shop", ""), ["db", "web"]),
-        (("logs", "s"), ["shop", "stack/shop"]),
-        (("logs", "stack/shop", ""), ["db", "web"]),
-        (("restart", "shop", "w"), ["web"]),
-        (("exec", ""), ["shop", "web"]),
-        (("run", "shop", ""), ["db", "web"]),
-        (("wait", "s"), ["stack/shop"]),
-        (("group", "de"), ["describe", "destroy"]),
-        (("workload", "describe", "w"), ["web"]),
-        (("group", "scale", "w"), ["workers"]),
-        (("wait", "w"), ["workload/web"]),
-        (("logs", "g"), ["group/workers"]),
-        (("cluster", "describe", ""), ["three"]),
-        (("workload", "submit", "web", "--cluster", "t"), ["three"]),
-        (("image", "n"), ["node"]),
-        (("status", "--out"), ["--output"]),
-        (("status", "-o", "w"), ["wide"]),
-    ],
+    first_in_ci(
+        [
+            (("st",), ["status", "stack", "store"]),
+            (("stack", "rm", ""), ["shop"]),
+            (("stack", "logs", "shop", ""), ["db", "web"]),
+            (("logs", "s"), ["shop", "stack/shop"]),
+            (("logs", "stack/shop", ""), ["db", "web"]),
+            (("restart", "shop", "w"), ["web"]),
+            (("exec", ""), ["shop", "web"]),
+            (("run", "shop", ""), ["db", "web"]),
+            (("wait", "s"), ["stack/shop"]),
+            (("group", "de"), ["describe", "destroy"]),
+            (("workload", "describe", "w"), ["web"]),
+            (("group", "scale", "w"), ["workers"]),
+            (("wait", "w"), ["workload/web"]),
+            (("logs", "g"), ["group/workers"]),
+            (("cluster", "describe", ""), ["three"]),
+            (("workload", "submit", "web", "--cluster", "t"), ["three"]),
+            (("image", "n"), ["node"]),
+            (("status", "--out"), ["--output"]),
+            (("status", "-o", "w"), ["wide"]),
+        ]
+    ),
 )
 def test_words_are_completed(shell: Shell, front: FrontDouble, words: tuple[str, ...], wanted: list[str]) -> None:
     """A busy host may take longer than a shell waits for it."""

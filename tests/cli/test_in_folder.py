@@ -141,6 +141,7 @@ def test_an_install_logs_in_to_one_server_for_all_its_requests(
     assert host.logins == 1
 
 
+@pytest.mark.slow
 async def test_the_api_shares_a_login_and_outlasts_it(host: SshHost, folder: Folder) -> None:
     target = folder.hosts()[0].target
     async with closing_ssh(("ssh",)) as ssh:
@@ -155,6 +156,7 @@ async def test_the_api_shares_a_login_and_outlasts_it(host: SshHost, folder: Fol
             assert host.logins == 2
 
 
+@pytest.mark.slow
 def test_missing_servers_name_the_install(host: SshHost, folder: Folder, tmp_path: Path) -> None:
     host.on_login(f"export SKEP_SOCKET={tmp_path}/none")
     result = run_skep("status")

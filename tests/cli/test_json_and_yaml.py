@@ -53,6 +53,7 @@ def test_control_and_direction_characters_are_escaped(character: str) -> None:
         assert read("\n".join(lines)) == value
 
 
+@pytest.mark.slow
 @given(value=VALUES)
 def test_yaml_says_what_the_value_says(value: Any) -> None:
     text = "\n".join(yaml_lines(value))

@@ -18,6 +18,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
         yield shell
 
 
+@pytest.mark.slow
 def test_a_stop_shows_in_every_answer_until_the_start(shell: Shell) -> None:
     assert "2 containers to stop" in shell.skep("workload", "stop", "web", "--dry-run").out
     stop = shell.skep("workload", "stop", "web", "--why", "moving", "--wait")

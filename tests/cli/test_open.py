@@ -27,6 +27,7 @@ def key_of(shell: Shell, *flags: str) -> str:
     return json.loads(shell.skep("open", "-o", "json", *flags).out)["url"].partition("#key=")[2]
 
 
+@pytest.mark.slow
 def test_without_a_browser_it_suggests_a_tunnel(shell: Shell, server: WebRunning) -> None:
     result = shell.skep("open", "--user", "root")
     assert (result.code, result.out) == (0, f"http://127.0.0.1:{server.port}/#key={server.key(uid=0)}\n")

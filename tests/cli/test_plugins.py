@@ -71,6 +71,7 @@ def test_programs_are_started_listed_and_stopped(folder: Path) -> None:
     assert not (folder / "group").exists()
 
 
+@pytest.mark.slow
 def test_a_program_gets_the_flags_behind_two_dashes(folder: Path, tmp_path: Path) -> None:
     machines = tmp_path / "machines"
     line = ("start", "instance-file", "--", "--dir", str(machines), "--log=5")
@@ -103,6 +104,7 @@ def test_flags_that_can_not_be_passed_on_are_refused(folder: Path, words: tuple[
     assert told in result.err
 
 
+@pytest.mark.slow
 def test_a_program_that_ends_at_once_is_told_with_what_it_said(folder: Path) -> None:
     folder.mkdir()
     (folder / "group").write_text("no socket")
@@ -113,6 +115,7 @@ def test_a_program_that_ends_at_once_is_told_with_what_it_said(folder: Path) -> 
     assert result.out.startswith("started flavor-vanilla as process ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["nope", "../group", "logs", ".", "-"])
 def test_what_is_no_program_is_not_started(folder: Path, name: str) -> None:
     result = skep(folder, "start", name)
@@ -120,6 +123,7 @@ def test_what_is_no_program_is_not_started(folder: Path, name: str) -> None:
     assert ("there is no program infrakit-nope" if name == "nope" else "can't be the name") in result.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a/b", "", "logs"])
 def test_nothing_is_started_or_stopped_beside_what_can_not_be_named(folder: Path, name: str) -> None:
     told = f"skep: {name!r}, '..' can't be the name of a plugin\n"
@@ -133,6 +137,7 @@ def test_nothing_is_started_or_stopped_beside_what_can_not_be_named(folder: Path
     assert (folder / "old").exists()
 
 
+@pytest.mark.slow
 def test_what_is_named_twice_is_started_and_stopped_once(folder: Path) -> None:
     result = skep(folder, "start", "flavor-vanilla", "flavor-vanilla", "--", "--log", "5")
     assert (result.code, result.err, len(result.out.splitlines())) == (0, "", 1)

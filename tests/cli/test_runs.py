@@ -80,6 +80,7 @@ def test_a_job_with_a_warning_needs_consent_on_a_terminal(shell: Shell, monkeypa
     assert "warning: rolled back" in err
 
 
+@pytest.mark.slow
 def test_a_job_is_started_once_and_cancelled(shell: Shell) -> None:
     name = json.loads(skep(shell, "job run", "web", "-o", "json")[1])["name"]
     refusal = f"skep: run {name} has not ended. Wait for it, or run `skep job cancel web`\n"
@@ -97,6 +98,7 @@ def test_a_run_that_times_out_is_no_success(shell: Shell, command: str, words: l
     assert (found, err.endswith(" failed: did not end within 0.2s\n")) == (code, True)
 
 
+@pytest.mark.slow
 def test_bad_requests_get_one_message(shell: Shell) -> None:
     for command, words, code, message in (
         ("run", ["web"], 125, "name a command"),

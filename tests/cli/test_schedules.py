@@ -23,6 +23,7 @@ def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
         server.run(front.stop())
 
 
+@pytest.mark.slow
 def test_schedule_is_shown_with_its_last_result_and_next_run(shell: Shell, tmp_path: Path) -> None:
     assert shell.skep("job", "ls").out.startswith("No workload has a schedule.")
     (file := tmp_path / "job.yml").write_text(JOB)

@@ -82,6 +82,7 @@ def test_requests_and_child_commands_share_one_login(url: str, host: SshHost) ->
     assert (host.logins, Path(flags[1].removeprefix("unix://")).parent.exists()) == (1, False)
 
 
+@pytest.mark.slow
 def test_a_reader_that_pauses_holds_up_no_other_request(url: str, front: FrontDouble) -> None:
     container = front.containers.add("web.1")
     for number in range(1000):
@@ -93,6 +94,7 @@ def test_a_reader_that_pauses_holds_up_no_other_request(url: str, front: FrontDo
         assert (first + b"".join(iter(lambda: paused.recv(1 << 20), b""))).count(b"x") >= 8_000_000
 
 
+@pytest.mark.slow
 def test_the_host_finds_its_socket_as_skep_would(host: SshHost, server: Running, tmp_path: Path) -> None:
     host.on_login(f"export SKEP_STATE_DIR={tmp_path}")
     assert f"no server listens on {tmp_path}/skep.sock" in run_skep("status", "--server", host.url).err
@@ -177,6 +179,7 @@ def test_an_invalid_address_is_refused(address: str) -> None:
     assert (result.code, "is not a server's address" in result.err, "secret" in result.err) == (1, True, False)
 
 
+@pytest.mark.slow
 def test_a_list_skips_a_dead_host_and_a_stopped_server(url: str, host: SshHost, dead_url: str, tmp_path: Path) -> None:
     others = f"{dead_url},{host.url}{tmp_path}/none"
     assert run_skep(*SCALE, "--server", f"{others},{url}").code == 0
@@ -186,6 +189,7 @@ def test_a_list_skips_a_dead_host_and_a_stopped_server(url: str, host: SshHost, 
     assert [(view["url"], bool(view["error"])) for view in views] == [(dead_url, True), (url, False)]
 
 
+@pytest.mark.slow
 def test_a_restart_of_the_server_needs_no_new_login(host: SshHost, front: FrontDouble, tmp_path: Path) -> None:
     with closing(find_client({"server": f"{host.url}{tmp_path}/s"})) as client:
         for _ in range(2):
@@ -196,6 +200,7 @@ def test_a_restart_of_the_server_needs_no_new_login(host: SshHost, front: FrontD
     assert host.logins == 1
 
 
+@pytest.mark.slow
 def test_a_stream_resumes_after_its_link_died(url: str, host: SshHost, front: FrontDouble, server: Running) -> None:
     with following(url) as process:
         expect_event(process, front, server, 1)
@@ -269,6 +274,7 @@ def test_completion_never_prompts(url: str, host: SshHost) -> None:
     eventually(lambda: "[preauth]" in (host.folder / "log").read_text(), True)
 
 
+@pytest.mark.slow
 def test_open_prints_the_link_and_its_tunnel(host: SshHost, front: FrontDouble, tmp_path: Path, dead_url: str) -> None:
     with web_running(front, tmp_path) as server:
         servers = ("--server", f"{dead_url},{host.url}{server.path}")

@@ -261,6 +261,7 @@ def test_removal_that_is_stuck_says_why(shell: Shell, front: FrontDouble) -> Non
     assert result.err.splitlines()[-1].endswith("Failing: FailedCreate: no such image: web:9")
 
 
+@pytest.mark.slow
 def test_a_server_that_restarts_is_waited_for(front: FrontDouble, web: str, tmp_path: Path) -> None:
     socket, results = tmp_path / "s", []
     front.script.append((GROUP, BUSY))

@@ -152,6 +152,7 @@ def test_a_closed_pipe_ends_a_quiet_follow(shell: Shell, front: FrontDouble, fir
     eventually(lambda: front.containers.open, 0)
 
 
+@pytest.mark.slow
 def test_follow_survives_a_server_restart(front: FrontDouble, first: LoggingContainer, tmp_path: Path) -> None:
     with running(front, tmp_path / "s"):
         process = start(Shell(tmp_path / "s"), "-f", "-n1", "--no-prefix")

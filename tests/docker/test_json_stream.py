@@ -28,6 +28,7 @@ async def read(*parts: bytes) -> list[bytes]:
     return [value async for value in json_values(packets(parts))]
 
 
+@pytest.mark.slow
 @given(values=st.lists(OBJECTS, max_size=4), ascii_only=st.booleans(), data=st.data())
 async def test_values_arrive_however_they_are_cut(values: list[object], ascii_only: bool, data: st.DataObject) -> None:
     sent = b"".join(

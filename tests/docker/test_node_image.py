@@ -77,6 +77,7 @@ class EngineOf:
         return "sha256:1"
 
 
+@pytest.mark.slow
 async def test_a_registrys_image_is_taken_where_one_can_be_had() -> None:
     engine = EngineOf(registry=[REGISTRY_IMAGE])
     assert await NodeImages(engine, 5).ensure() == REGISTRY_IMAGE
@@ -89,6 +90,7 @@ async def test_an_image_that_is_there_is_not_pulled() -> None:
     assert engine.asked == []
 
 
+@pytest.mark.slow
 async def test_the_floating_tag_is_not_used_even_if_the_engine_has_it() -> None:
     engine = EngineOf({"docker:dind": "sha256:1"}, registry=["docker:dind", "docker:28-dind"])
     assert await NodeImages(engine, 5).ensure() == "docker:28-dind"

@@ -31,6 +31,7 @@ def _call(**parts: bytes) -> bytes:
     return b"{" + b",".join(b'"%s":%s' % (name.encode(), value) for name, value in whole.items() if value) + b"}"
 
 
+@pytest.mark.slow
 @given(IDS)
 def test_an_id_comes_back_byte_for_byte(id: bytes) -> None:
     request = decode_request(_call(id=id))

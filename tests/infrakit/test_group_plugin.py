@@ -131,6 +131,7 @@ def test_a_destroy_that_can_not_succeed_is_ended_by_free() -> None:
     simulated(body)
 
 
+@pytest.mark.slow
 def test_a_flavor_that_is_not_ready_is_asked_once_for_all() -> None:
     """The mistake of committing workers before their managers (infrakit-compat.md 6) heals by itself, soon."""
 

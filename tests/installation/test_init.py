@@ -18,6 +18,7 @@ from tests.cli.shell import PROGRAM, Result, run_skep
 from tests.cli.ssh_host import SshHost, ssh_host
 from tests.cli.terminal import Terminal
 from tests.installation.folders import contents, use_home
+from tests.sim.seeds import first_in_ci
 
 
 @pytest.fixture(autouse=True)
@@ -50,7 +51,7 @@ def test_init_writes_the_folder_and_a_private_key_outside() -> None:
     assert (b"AGE-SECRET" in public, Secrets.unlock(folder).get(STORE_KEY) in public) == (False, False)
 
 
-@pytest.mark.parametrize("domain", ["example.org", "Example.COM", "example.test", "nas.lan", "192.0.2.1"])
+@pytest.mark.parametrize("domain", first_in_ci(["example.org", "Example.COM", "example.test", "nas.lan", "192.0.2.1"]))
 def test_an_address_that_lets_encrypt_refuses_gets_a_warning(domain: str) -> None:
     result = init(f"prod root@alias --https ops@{domain}")
     assert (result.code, f"refuses addresses at {domain.lower()}. Put your" in result.err) == (0, True)
@@ -97,6 +98,7 @@ def test_the_first_hosts_become_managers_even_if_logins_fail(flags: str, roles: 
     assert "".join(host.role[0] for host in Folder.at("prod").hosts()) == roles
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["null", "1.10", "My_Site"])
 def test_names_ports_and_addresses_survive_the_files(name: str) -> None:
     assert init(f"here --name {name} alias admin@b.example.org:2222=192.0.2.12 admin@2001:db8::1").code == 0
@@ -143,6 +145,7 @@ def test_a_file_in_the_way_stays_and_nothing_is_left(name: str, monkeypatch: pyt
     assert (init("prod admin@192.0.2.11").code, contents(Path())) == (1, before)
 
 
+@pytest.mark.slow
 def test_a_login_over_ipv6_does_not_choose_the_swarms_address(host: SshHost) -> None:
     host.on_login("export SSH_CONNECTION='2001:db8::2 50000 2001:db8::1 22'")
     assert "the login used IPv6" in init("prod alias").err

@@ -152,6 +152,7 @@ def test_the_plan_keeps_each_other_change_and_warning(shop: Shop) -> None:
     assert any(line.startswith("  Blocked:") for line in shop.plan("2"))
 
 
+@pytest.mark.slow
 def test_both_plans_name_the_errors_of_a_stop_first_release(shop: Shop) -> None:
     def mentions(**flags: Any) -> int:
         return sum("visitors of shop.test get errors for some seconds" in line for line in shop.plan("2", **flags))
@@ -257,6 +258,7 @@ def test_a_long_line_breaks_between_words_and_never_in_a_command() -> None:
     assert [*broken("  service  web  created", 40)] == ["  service  web  created"]
 
 
+@pytest.mark.slow
 def test_unread_copies_are_named_and_fail_no_release(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.cli.install.short.steps.copies_of", Mock(side_effect=CommandError("no response")))
     shop.keep_only_web()

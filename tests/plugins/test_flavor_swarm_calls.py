@@ -74,6 +74,7 @@ def test_joining_and_leaving_list_no_other_workers(tmp_path: Path, calls: list[i
     simulated(tmp_path, check)
 
 
+@pytest.mark.slow
 def test_an_idle_group_lists_the_nodes_once_per_reconcile(calls: list[int], monkeypatch: pytest.MonkeyPatch) -> None:
     compared: list[Node] = []
     is_of = swarm_nodes._is_of

@@ -77,6 +77,7 @@ async def test_a_program_that_is_gone_is_told(fake: Bench) -> None:
         await plugin.provision(spec("one"))
 
 
+@pytest.mark.slow
 async def test_what_can_not_be_finished_is_tried_again(fake: Bench) -> None:
     """Ever less often, and it stays listed with the reason."""
     name = await fake.plugin().provision(spec("one"))

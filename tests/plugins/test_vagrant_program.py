@@ -58,6 +58,7 @@ def served(vagrant: FakeVagrant, options: Sequence[str] = ()) -> Iterator["subpr
         program.wait()
 
 
+@pytest.mark.slow
 def test_machines_are_made_in_the_current_folder_from_a_template(vagrant: FakeVagrant, tmp_path: Path) -> None:
     """`--template` of InfraKit always failed (infrakit-compat.md 5.1)."""
     (tmp_path / "mine.j2").write_text("# {{ Properties.Box }}\n")
@@ -70,6 +71,7 @@ def test_machines_are_made_in_the_current_folder_from_a_template(vagrant: FakeVa
     assert list((tmp_path / "here").iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_machine_whose_tags_cant_be_read_is_destroyed_by_name(vagrant: FakeVagrant, tmp_path: Path) -> None:
     """Its group is unknown, so it is not listed. docs/plugins/instance-plugins.md names this command."""
     (tmp_path / "spec.json").write_text('{"Properties":{"Box":"b"}}')

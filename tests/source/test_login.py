@@ -19,6 +19,7 @@ from skep.source import login
 from skep.source.git_source import GitSource
 from tests.conditions import until
 from tests.engines.git_http import BASIC, PASSWORD, GitHttp, git_http
+from tests.sim.seeds import first_in_ci
 from tests.source.checkout import Checkout, with_password
 
 
@@ -44,7 +45,9 @@ def keygen(*arguments: str | Path) -> str:
     return subprocess.check_output(["ssh-keygen", *arguments], text=True)
 
 
-@pytest.mark.parametrize(("end", "encoding"), [("", "utf-8"), ("\r\n", "utf-8-sig"), (" \r\n\r\n", "utf-16")])
+@pytest.mark.parametrize(
+    ("end", "encoding"), first_in_ci([("", "utf-8"), ("\r\n", "utf-8-sig"), (" \r\n\r\n", "utf-16")])
+)
 async def test_logins_work_as_editors_save_them(checkout: Checkout, end: str, encoding: str) -> None:
     def saved(content: bytes) -> bytes:
         return ((end or "\n").join(content.decode().splitlines()) + end).encode(encoding)

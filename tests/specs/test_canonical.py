@@ -143,6 +143,7 @@ def test_a_spec_comes_back_as_it_was(spec: Spec) -> None:
     assert to_json(from_json(text)) == text
 
 
+@pytest.mark.slow
 @QUICK
 @given(SPECS)
 def test_the_canonical_text_is_a_document_that_people_may_write(spec: Spec) -> None:
@@ -235,12 +236,14 @@ SHAPES = st.recursive(
 )
 
 
+@pytest.mark.slow
 @QUICK
 @given(st.dictionaries(KEYS, SHAPES, max_size=8))
 def test_any_shape_under_known_keys_is_parsed_or_refused(document: dict[str, object]) -> None:
     survives(json.dumps(document))
 
 
+@pytest.mark.slow
 @QUICK
 @given(SPECS, st.data())
 def test_a_document_with_a_piece_cut_out_is_parsed_or_refused(spec: Spec, data: st.DataObject) -> None:

@@ -159,6 +159,7 @@ async def test_wrong_tls_files_are_explained(etcd: Etcd, open_store: Open, tmp_p
     await fails(None, "--store-tls")
 
 
+@pytest.mark.slow
 async def test_a_full_etcd_without_tls_is_explained(etcd: Etcd, open_store: Open) -> None:
     with etcd_cluster(1, [*QUICK_ELECTION, "--quota-backend-bytes=200000"], tls=False) as plain:
         with pytest.raises((RefusedError, UnavailableError), match=r"plain HTTP.* omit --store-tls"):

@@ -135,6 +135,7 @@ def _wait_for(condition: Callable[[], bool]) -> None:
         time.sleep(0.01)
 
 
+@pytest.mark.slow
 async def test_two_servers_live_in_one_process_and_leave_its_signals_alone(tmp_path: Path) -> None:
     before = [signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)]
     stops = [asyncio.Event(), asyncio.Event()]

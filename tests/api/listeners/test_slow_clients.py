@@ -83,6 +83,7 @@ def test_an_answer_may_take_longer_than_the_request(impatient: Running) -> None:
     assert impatient.request("GET", "/v1/events?wait_s=1") == (200, [])
 
 
+@pytest.mark.slow
 def test_a_reader_that_takes_nothing_is_let_go(impatient: Running, front: FrontDouble) -> None:
     front.log = [Event(n, 0.0, "workload/web", "Missing", "x" * 1000) for n in range(1, 20_000)]
     with impatient.connect() as connection:
@@ -106,6 +107,7 @@ def test_what_came_with_too_large_headers_is_not_done(server: Running, front: Fr
     assert front.asked_by == []
 
 
+@pytest.mark.slow
 def test_large_bodies_before_it_buy_no_room_for_headers(server: Running) -> None:
     """What frames a body may take an eighth of it: of this body, not of all that came on the connection."""
     body = b" " * 4_000_000
@@ -174,6 +176,7 @@ def test_others_are_answered_while_a_hostile_file_is_read(tmp_path: Path, monkey
         assert hostile.result().status == 422
 
 
+@pytest.mark.slow
 def test_a_server_stops_while_it_reads_many_hostile_files(tmp_path: Path) -> None:
     """The file that is being read is read to its end, those behind it are not."""
     server = Running(FrontDouble(), tmp_path / "s")

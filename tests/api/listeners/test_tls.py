@@ -280,6 +280,7 @@ def test_whoever_never_ends_the_handshake_is_let_go(
         assert line["reason"] == "the client disconnected, or the handshake timed out"
 
 
+@pytest.mark.slow
 def test_many_who_say_nothing_keep_nobody_out(server: TlsRunning) -> None:
     """They would hold all places for as long as a handshake may take, and as long as the client here waits."""
     with ExitStack() as silent:

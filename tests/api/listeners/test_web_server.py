@@ -123,6 +123,7 @@ def test_a_key_cannot_create_links(web: WebRunning) -> None:
     assert (response.status, "Unix socket" in response.json()["error"]) == (409, True)
 
 
+@pytest.mark.slow
 def test_an_unusable_key_file_does_not_stop_the_server(front: FrontDouble, tmp_path: Path) -> None:
     (tmp_path / KEY_FILE).write_text('{"port": 1, "secret": ""}')
     with web_running(front, tmp_path) as web:

@@ -105,6 +105,7 @@ def test_invalid_base64_is_reported_without_its_text(api: Running) -> None:
     assert _plan(api, STACK, file)[1]["error"] == "key: is not valid base64"
 
 
+@pytest.mark.slow
 def test_twelve_of_the_largest_configs_fit_in_a_request(api: Running) -> None:
     content = base64.b64encode(b"x" * (1000 * 1024 - 1)).decode()
     files = [{"name": f"c{n}", "text": content, "encoding": "base64"} for n in range(12)]

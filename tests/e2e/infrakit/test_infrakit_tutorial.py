@@ -68,6 +68,7 @@ def test_the_tutorial_holds_check_for_check(tmp_path: Path) -> None:
         assert list(user.plugins.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_the_tutorial_holds_behind_a_manager(tmp_path: Path) -> None:
     """As InfraKit's script of later days has it, where a manager keeps the groups (infrakit-compat.md 3.9)."""
     with programs() as user:

@@ -36,6 +36,7 @@ def test_indentation_is_that_of_everybody(tree: object) -> None:
         assert indented(plain, "", "  ") == plain
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text(), TREES, max_size=4), st.lists(TREES, max_size=4))
 def test_parts_are_cut_out_as_written(names: dict[str, object], values: list[object]) -> None:
     text = json.dumps(names, indent=1)

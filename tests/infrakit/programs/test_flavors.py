@@ -97,6 +97,7 @@ def test_vanilla_and_combo_through_sockets(programs: Bench) -> None:
     assert ask(programs, "flavor-combo", "Flavor.Drain", asked)["result"] == {"OK": True}
 
 
+@pytest.mark.slow
 def test_templates_are_read_where_the_program_runs(programs: Bench, tmp_path: Path) -> None:
     template = tmp_path / "init.sh"
     template.write_text("hostname {{ INSTANCE_LOGICAL_ID }}\n")
@@ -119,6 +120,7 @@ def test_zookeeper_makes_an_ensemble(programs: Bench) -> None:
     assert error["message"] == "IP addresses are required as LogicalIDs for a ZooKeeper ensemble"
 
 
+@pytest.mark.slow
 def test_swarm_without_its_engine_says_so_and_goes_on(programs: Bench) -> None:
     """infrakit-compat.md 4.1, 6: what the group plugin logs until the manager answers."""
     programs.start("flavor_swarm", "flavor-swarm", "--host", "tcp://127.0.0.1:9", "--bootstrap", IDS[0])

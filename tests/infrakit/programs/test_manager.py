@@ -130,6 +130,7 @@ async def test_groups_outlive_their_host_and_the_destroyed_stay_gone(hosts: Host
     await hosts.client.close()
 
 
+@pytest.mark.slow
 def test_flags_stand_before_the_mode_or_after_it(tmp_path: Path) -> None:
     """As the original's persistent flags do (infrakit-compat.md 1.1)."""
     with bench(tmp_path) as programs:

@@ -174,6 +174,7 @@ def _without_a_home(line: str, place: str, environ: Mapping[str, str]) -> subpro
     )
 
 
+@pytest.mark.slow
 def test_a_name_that_is_held_is_refused_in_one_line(tmp_path: Path) -> None:
     with running(tmp_path) as program:
         second = _run(tmp_path)
@@ -186,6 +187,7 @@ def test_a_name_that_is_held_is_refused_in_one_line(tmp_path: Path) -> None:
         assert program.call("Plugin.Implements", {}).status == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
@@ -248,6 +250,7 @@ def test_the_log_at_five_tells_the_place_of_a_bug(tmp_path: Path) -> None:
 # --- flags ----------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [("--nope",), ("nope",), ("--log", "loud")])
 def test_a_mistake_of_usage_ends_with_one(tmp_path: Path, flags: tuple[str, ...]) -> None:
     ended = _run(tmp_path, *flags)

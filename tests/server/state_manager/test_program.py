@@ -223,6 +223,7 @@ def test_a_certificate_for_servers_alone_is_told_at_the_start_where_an_engine_wo
     assert f"cluster swarm: the certificate {made}/cert.pem is for servers only" in end.stderr
 
 
+@pytest.mark.slow
 def test_a_certificate_for_clients_alone_is_refused_as_the_servers(tmp_path: Path) -> None:
     authority = TestAuthority(tmp_path / "certs")
     own = authority.issue(Subject("ann"))
