@@ -366,7 +366,8 @@ end_load
 
 BY_HAND = (
     f"{{ cat DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | mysql --force --binary-mode --default-character-set=utf8mb4 "
-    "--init-command='set global event_scheduler = off, global log_bin_trust_function_creators = 1' -p"
+    "--init-command='set innodb_strict_mode = 0, global event_scheduler = off, "
+    "global log_bin_trust_function_creators = 1' -p"
 )
 
 _ONE_ACCOUNT = (
