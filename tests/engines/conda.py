@@ -57,10 +57,10 @@ def with_program(entries: Sequence[Entry], name: str) -> list[Entry]:
     return list(by_path.values())
 
 
-def placed(root: Path, programs: Sequence[Path], others: Iterable[Path] = (), home: str = "/usr") -> list[Entry]:
-    """These programs with their libraries, and other files. Those of the folder `root` are placed in `home`."""
+def placed(root: Path, programs: Sequence[Path], others: Iterable[Path] = ()) -> list[Entry]:
+    """These programs with their libraries, and other files. Those of the folder `root` are placed in `/usr`."""
     files = {str(path): path for path in (*programs, *others)} | dict(libraries(programs))
-    paths = {os.path.normpath(path).replace(str(root), home): source.resolve() for path, source in files.items()}
+    paths = {os.path.normpath(path).replace(str(root), "/usr"): source.resolve() for path, source in files.items()}
     return [Entry(path[1:], source) for path, source in paths.items()]
 
 

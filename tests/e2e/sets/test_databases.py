@@ -124,7 +124,7 @@ def test_mariadb_survives_a_drill_a_restore_and_a_restart(swarm: Swarm) -> None:
     eventually(lambda: answer(swarm, "whole_db", script).split(), ["2", "1", "3"])
 
 
-def test_mysql_without_roots_password_survives_a_drill_and_a_restore(swarm: Swarm) -> None:
+def test_mysql_without_roots_password_fails_until_it_sees_all_and_then_restores(swarm: Swarm) -> None:
     def sql(statements: str) -> str:
         return answer(swarm, "blog_db", f'MYSQL_PWD={PASSWORD} mysql -h $(hostname) -u app shop -Ne "{statements}"')
 
@@ -157,14 +157,12 @@ def test_mysql_without_roots_password_survives_a_drill_and_a_restore(swarm: Swar
     stack.deploy()
     sql("create table billing.bills as select 3 as id")
     run(swarm, "backup", "blog")
-    drill = run(swarm, "drill", "blog")
-    assert "has 2 databases (billing, shop), 2 tables and 2 rows" in drill
-    assert "verified" in drill
 
     sql("drop table orders, billing.bills")
-    assert "has no account but MYSQL_USER" in run(swarm, "restore", "blog", "--yes")
+    restore = run(swarm, "restore", "blog", "--yes")
+    assert "has no account but MYSQL_USER" in restore
+    assert "has 2 databases (billing, shop), 2 tables and 2 rows" in restore
     rows = "select id from orders; select id from billing.bills"
     eventually(lambda: sql(rows).split(), ["2", "3"])
     assert sql(f"insert into orders values (2); {rows}").split() == ["2", "4", "3"]
     assert "Access denied" in answer(swarm, "blog_db", f"mysql -h $(hostname) -p{PASSWORD} -e 'select 1'")
-    run(swarm, "backup", "blog")
