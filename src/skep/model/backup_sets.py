@@ -6,7 +6,7 @@ and makes them count. `planner/backups/restic_tags.py` has the format.
 A dump is complete in itself. So the dumps of a backup without a seal can still restore their databases.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from hashlib import sha256
@@ -124,10 +124,10 @@ class BackupSet:
         """The time of its oldest part."""
         return min((self.source_of(part).time_s for part in self.parts), default=self.time_s)
 
-    @property
-    def rows_s(self) -> float:
-        """The time of its oldest dump, or its own time if it has none."""
-        return min((self.source_of(part).time_s for part in self.parts if part.is_dump), default=self.time_s)
+    def rows_s(self, filled: Collection[str]) -> float:
+        """The time of its oldest dump among these volumes, or its own time if they have none."""
+        dumps = (part for part in self.parts if part.is_dump and part.volume in filled)
+        return min((self.source_of(part).time_s for part in dumps), default=self.time_s)
 
     def restore_command(self, at: str) -> str:
         """The command that restores the set of this stack that `at` names."""

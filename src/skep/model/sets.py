@@ -203,6 +203,11 @@ class StackTransfer:
         return self.state is TransferState.RUNNING
 
     @property
+    def is_combined(self) -> bool:
+        """Whether it is a restore that adds newer dumps to a set."""
+        return any(part.set_id for part in self.parts)
+
+    @property
     def set_ids(self) -> set[str]:
         """The IDs of all backups that it takes or reads."""
         return {self.set_id, *(part.set_id for part in self.parts if part.set_id)}

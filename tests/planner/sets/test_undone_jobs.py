@@ -9,7 +9,7 @@ from skep.model.engine import Task
 from skep.model.runs import Run, RunState
 from skep.model.transfers import StoredTransfer, Transfer, TransferItem, TransferKind
 from skep.model.undone_jobs import RestoredBackup
-from skep.planner.sets.undone_jobs import JobFacts, after_restore, after_runs, after_undos, undoes
+from skep.planner.sets.undone_jobs import JobFacts, after_restore, after_runs, after_undos, older_files_note, undoes
 
 
 def task(created_s: float, state: str = "complete") -> Task:
@@ -93,3 +93,11 @@ def test_a_success_on_the_restored_data_ends_the_mark(job: JobFacts, stays: bool
 def test_the_replaced_data_ends_the_mark(restore: StoredTransfer, last: StoredTransfer, home: str, stays: bool) -> None:
     marks = after_restore((), JOB, EARLIER, restore, 300)
     assert bool(after_undos(marks, {"db": last}, {"db": home})) == stays
+
+
+@pytest.mark.parametrize(("files_s", "is_named"), [(50, True), (150, False)])
+def test_a_job_is_named_if_only_the_restored_files_lack_its_work(files_s: float, is_named: bool) -> None:
+    job = replace(JOB, volumes=frozenset({"static"}))
+    times_s = {"db": 200, "static": files_s}
+    assert not undoes(LATER, times_s, job, ())
+    assert ("files of static" in older_files_note(job, times_s)) == is_named

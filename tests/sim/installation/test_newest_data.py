@@ -204,11 +204,12 @@ def test_a_dump_that_does_not_load_stops_the_rebuild(admin: Admin) -> None:
     for _ in range(2):
         with pytest.raises(CommandError, match="no service was started") as failure:
             admin.rebuild()
-    admin.rebuild(at_s=offered_time(failure.value, "For the backup before that"))
+    admin.rebuild(at_s=offered_time(failure.value, "To take the previous backup instead"))
     assert admin.rows() == {DATA: ROWS[:3], UPLOADS: ROWS[:1]}
     assert tags(admin) == V2
 
 
+@pytest.mark.guard
 def test_a_repetition_keeps_its_dump_or_stops_without_it(admin: Admin, saved) -> None:
     newest = [snapshot for snapshot in saved.snapshots if snapshot.path.startswith("/dumps/")][-1]
     failures = admin.site.sim.world.databases.failures
@@ -219,7 +220,7 @@ def test_a_repetition_keeps_its_dump_or_stops_without_it(admin: Admin, saved) ->
     admin.restic.repository.snapshots.remove(newest)
     with pytest.raises(CommandError, match="the dump of shop_data that an earlier run chose") as failure:
         admin.rebuild()
-    admin.rebuild(at_s=offered_time(failure.value, "For the backup before that"))
+    admin.rebuild(at_s=offered_time(failure.value, "To take the previous backup instead"))
     assert admin.rows()[DATA] == ROWS[:3]
 
 
@@ -258,6 +259,7 @@ def test_a_dump_without_its_build_stops_the_rebuild(admin: Admin, folder_version
     assert ROWS[2] not in admin.rows()[DATA]
 
 
+@pytest.mark.guard
 def test_a_dump_without_its_digest_stops_the_rebuild(admin: Admin) -> None:
     snapshots = admin.restic.repository.snapshots
     snapshots.reverse()

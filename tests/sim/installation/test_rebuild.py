@@ -430,6 +430,14 @@ def test_a_backed_up_volume_outside_the_folder_is_named(admin: Admin, capsys) ->
     assert "does not fill" not in plan
 
 
+def test_a_renamed_volume_blames_the_folder(admin: Admin) -> None:
+    shutil.rmtree(admin.folder.stacks_path / "wiki")
+    files = WEB | {"volumes": ["media:/uploads"]}
+    admin.write("shop", top=BACKUP | {"volumes": {"data": {}, "media": {}}}, db=DB, files=files)
+    with pytest.raises(CommandError, match="volume shop_media, but has one of shop_uploads, which the folder lacks"):
+        admin.rebuild()
+
+
 def test_a_partial_volume_with_its_own_policy_is_filled_again(admin: Admin) -> None:
     admin.restic.repository.lost_rows.add("second")
     with pytest.raises(CommandError, match="cannot restore wiki_pages"):

@@ -137,7 +137,7 @@ def test_a_dump_that_does_not_load_names_the_older_choice() -> None:
         assert failed.state == "failed"
         assert not app.serving(DATA)
         app.databases.failures.clear()
-        [older] = re.findall(r"For the backup before that, use --at (\w+)", failed.error)
+        [older] = re.findall(r"To take the previous backup instead, use --at (\w+)", failed.error)
         await restore(app, advised | {"set_id": older})
         assert app.content(DATA).rows
         assert app.late_row not in app.content(DATA).rows

@@ -198,9 +198,13 @@ class Rebuilds:
         ran = sets[0].images if sets else before.ran.get(written.name, {})
 
         as_it_ran = bool(ran) and choice == "set"
-        older = other_images_advice(facts.listings[of_stack.repository], sets[0]) if of_stack and as_it_ran else ""
+        listing = facts.listings[of_stack.repository] if of_stack and as_it_ran else None
+
+        def older(lacking: Collection[str] = ()) -> str:
+            return other_images_advice(listing, sets[0], lacking) if listing else ""
+
         if as_it_ran and sets and (moved := [*rebuild_stacks.moved_mounts(sets[0], facts.workloads)]):
-            raise _refusal(*moved, older)
+            raise _refusal(*moved, older())
         stack = rebuild_stacks.as_it_ran(written, ran) if as_it_ran else written
         stacks = _with_versions(request.stacks, [stack])
         own = self._workloads([stack])
@@ -208,13 +212,13 @@ class Rebuilds:
         kept_covers = plans.covers_of(stacks, workloads)
         facts = replace(facts, workloads=workloads, missing=[cover for cover in facts.missing if cover in kept_covers])
         if stranded := sources.keys() - {cover.volume for cover in facts.missing}:
-            raise _refusal(rebuild_stacks.stranded_refusal(stranded), older)
+            raise _refusal(rebuild_stacks.stranded_refusal(stranded), older())
 
         fills = plans.choose_fills(facts)
         plans.require_same(fills, running)
         images = await search.images(sets, own)
-        if of_stack and as_it_ran and images.lost:
-            rebuild_stacks.require_images(images.lost, sets[0], facts.listings[of_stack.repository])
+        if listing:
+            rebuild_stacks.require_images(images.lost, sets[0], listing)
         own_fills = [fill for fill in fills if fill.stack == stack.name]
         try:
             risks = plans.check_versions(own_fills, facts, images.by_service, any_version=request.any_version)
@@ -223,9 +227,9 @@ class Rebuilds:
             raise RefusedError(f"{error}{advice}") from None
         lacking = await search.lacking_builds(stack, written, stacks)
         if unrecorded := lacking.difference(builds_in(written).values()):
-            raise _refusal(rebuild_stacks.unsaved_refusal(unrecorded), older)
+            raise _refusal(rebuild_stacks.unsaved_refusal(unrecorded), older(unrecorded))
         differences = [*rebuild_stacks.differences(written, ran)] if as_it_ran else []
-        return _StackPlan(stack, facts, choice, ran, differences, images, risks, lacking, older)
+        return _StackPlan(stack, facts, choice, ran, differences, images, risks, lacking, older(lacking))
 
     async def _choose_images(self, written: StackSpec, request: RebuildRequest, before: Rebuild) -> RebuildImages:
         document = await self.catalog.get(written.key)

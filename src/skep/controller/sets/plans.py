@@ -25,7 +25,13 @@ from skep.model.backup_sets import BackupSet
 from skep.model.errors import NotFoundError, RefusedError, StopDeletesDataError, UnavailableError, did_you_mean
 from skep.model.remarks import as_notes
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
-from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest, StoredStackTransfer
+from skep.model.sets import (
+    StackTransfer,
+    StackTransferPlanView,
+    StackTransferRecord,
+    StackTransferRequest,
+    StoredStackTransfer,
+)
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.model.undone_jobs import RestoredBackup
@@ -33,7 +39,7 @@ from skep.planner.backups import choices, database_files
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sets import choice, dumps_only, newest, other_stacks, plans, selection
+from skep.planner.sets import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
 from skep.planner.sets.frequent import why_without_files
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import MAY_FILL_DISK
@@ -186,12 +192,13 @@ class StackTransferPlanner:
             if request.source_stack:
                 owner = await self.owner_of_sets(request.source_stack, owner.cluster)
             last_good = self.records.document(owner.name).last_good  # read first: the listing may lack a later one
+            record = self.records.of(owner.name)
             listing = await self._offered_sets(request, stored.transfer.repository, observed)
-            if is_lost and (data := _data_for_lost_host(stored, observed.stack, owner, listing)):
+            if is_lost and (data := _data_for_lost_host(stored, observed.stack, owner.cluster, record, listing)):
                 backup, warnings = data
             else:
                 backup, warnings, notes = self._choose_set(request, stored.transfer, owner, listing, last_good)
-            warnings += plans.other_repository_warnings(stored, backup, last_good)
+            warnings += plans.other_repository_warnings(stored, backup, record)
         if request.source_stack:
             backup, left_out = other_stacks.translated(backup, observed.stack)
             warnings += () if request.selected else left_out
@@ -218,7 +225,8 @@ class StackTransferPlanner:
         volumes = [member.volume for member in stack.members]
         is_new_swarm = not any(site_of(observed.data, volume).node for volume in volumes)
         is_partial = any(self.volumes.records.document(stack.cluster, volume).damage for volume in volumes)
-        return bool(request.node) or is_new_swarm or (is_partial and bool(request.set_id))
+        is_repeated = is_partial and lost_hosts.repeats_combined_restore(request, self.records.of(stack.name))
+        return bool(request.node) or is_new_swarm or is_repeated
 
     async def _with_undone_jobs(
         self, stored: StoredStackTransfer, plan: StackTransferPlanView, backup: BackupSet
@@ -228,8 +236,10 @@ class StackTransferPlanner:
         filled = stored.items_by_volume
         is_limited = bool(stored.transfer.selected) or backup.dumps_only or stored.is_rebuild
         is_partial = is_limited and any(member.volume not in filled for member in stack.members)
-        restored = RestoredBackup(stored.owner, stack.cluster, backup.rows_s, tuple(backup.images.items()), is_partial)
-        notes = await self.undone_jobs.notes(stack.name, restored, filled)
+        images = tuple(backup.images.items())
+        restored = RestoredBackup(stored.owner, stack.cluster, backup.rows_s(filled), images, is_partial)
+        times_s = {volume: item.snapshot_s for volume, item in filled.items()}
+        notes = await self.undone_jobs.notes(stack.name, restored, times_s)
         return replace(stored, restored=restored), replace(plan, remarks=(*plan.remarks, *as_notes(notes)))
 
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
@@ -259,7 +269,7 @@ class StackTransferPlanner:
         stored, shortages, notes = await self._check_dump_space(stored, is_dry_run=is_dry_run)
         losses = [f"{MAY_FILL_DISK}: {shortage}" for shortage in shortages]
         return stored, plans.plan_view(
-            stored, volumes_plan.view, [*plans.backup_notes(observed), *as_notes(notes)], losses
+            stored, volumes_plan.view, [*plans.backup_notes(observed, volumes.repository), *as_notes(notes)], losses
         )
 
     async def _check_dump_space(
@@ -469,14 +479,17 @@ class StackTransferPlanner:
 
 
 def _data_for_lost_host(
-    stored: StoredStackTransfer, stack: CoveredStack, owner: CoveredStack, offered: Listing
+    stored: StoredStackTransfer, stack: CoveredStack, cluster: str, record: StackTransferRecord, offered: Listing
 ) -> tuple[BackupSet, list[str]] | None:
-    """Choose the data that `stack` gets from the backups of `owner`, with its warnings."""
+    """Choose the data that `stack` gets, with its warnings. The other arguments are of the stack that has saved it."""
     request = stored.request
     assert request is not None
     if request.selected:
         offered = selection.with_own_dumps(offered, stack, request.selected)
-    return newest.data_for_lost_host(offered, owner.cluster, request, stored.transfer.created_s)
+    transfer = stored.transfer
+    chooser = lost_hosts.LostHostChoice(request, offered, record, cluster, transfer.repository, transfer.created_s)
+    backup = chooser.data()
+    return (backup, [*chooser.warnings(backup)]) if backup else None
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

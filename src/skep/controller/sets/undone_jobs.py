@@ -5,7 +5,7 @@ transfers, runs and ledgers, so no deploy or backup can come between a restore a
 stores the result, because those records expire. Nothing here calls an engine.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import takewhile
 
@@ -48,14 +48,15 @@ class UndoneJobs:
         existing = {job.name for job in await self._jobs(stack, images)} if images else set()
         return {job: image for job, image in images.items() if job in existing}
 
-    async def notes(self, stack: str, backup: RestoredBackup, volumes: Collection[str]) -> list[str]:
-        """The notes for the plan of a restore that fills these volumes."""
+    async def notes(self, stack: str, backup: RestoredBackup, times_s: Mapping[str, float]) -> list[str]:
+        """The notes for the plan of a restore. `times_s` has the time of the data that each of its volumes gets."""
         marks = (await self._reviewed(self.records.document(stack))).job_marks
         jobs = await self._jobs(stack, {mark.job for mark in marks})
-        undone = (job for job in jobs if rules.undoes(backup, volumes, job, _marks_of(job, marks)))
+        undone = [job for job in jobs if rules.undoes(backup, times_s, job, _marks_of(job, marks))]
         document = await self.catalog.get(Key(Kind.STACK, stack))
         rolled_back = rolled_back_jobs(stack, live_history(document) if document else ())
-        return [rules.undone_note([job.name], rolled_back) for job in undone]
+        notes = [rules.undone_note([job.name], rolled_back) for job in undone]
+        return [*notes, *filter(None, (rules.older_files_note(job, times_s) for job in jobs if job not in undone))]
 
     async def store(self, stack: str) -> None:
         """Store the stack's marks as they are now. If its document has just changed, that wakes the caller again."""

@@ -224,11 +224,13 @@ def _saved_files(fill: Fill, findings: RebuildFacts, images: Mapping[str, str]) 
 
 
 def _version_refusal(mismatch: SavedFiles, fill: Fill, findings: RebuildFacts) -> str:
-    """Word a mismatch, with the command that rebuilds from the last set with a dump of its volume."""
-    for backup in reversed(sets_of(findings.listings[fill.repository], findings.cluster, fill.stack)):
-        if backup.is_whole and any(part.volume == mismatch.volume and part.is_dump for part in backup.parts):
+    """Word a mismatch, with the command that rebuilds from the last dump of its volume."""
+    listing = findings.listings[fill.repository]
+    for backup in reversed(newest.usable_backups(listing, findings.cluster, fill.stack)):
+        has_dump = any(part.volume == mismatch.volume and part.is_dump for part in backup.parts)
+        if has_dump and not newest.data_up_to(listing, backup).dumps_only:
             refusal = mismatch.refusal(backup.time_s, f"skep install --restore --at {time_text(backup.time_s)}")
-            return f"{refusal}. --at restores the other stacks to that time too"
+            return f"{refusal}. {newest.ALL_STACKS}"
     return mismatch.refusal()
 
 
@@ -287,7 +289,26 @@ def _no_backup(findings: RebuildFacts, cover: Cover) -> str:
     sets = [backup for backup in sets if is_taken_by(backup, findings.at_s)]
     when = f" up to {time_text(findings.at_s)}" if findings.at_s else ""
     why = f": {sets[-1].fault or 'the last backup of its stack lacks it'}" if sets else ""
-    return f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}{why}"
+    lack = f"repository {cover.repository} has no usable backup of volume {cover.volume}{when}"
+    if renamed := _unknown_to_folder(findings, cover):
+        return (
+            f"{lack}, but has one of {', '.join(renamed)}, which the folder lacks. After a rename, check out the "
+            "folder as it was at the backup"
+        )
+    return f"{lack}{why}"
+
+
+def _unknown_to_folder(findings: RebuildFacts, cover: Cover) -> list[str]:
+    """The backed-up volumes that a volume without a backup may have been: of its stack, or else of a missing one."""
+    listing = findings.listings[cover.repository]
+    stacks = sorted({backup.stack for backup in (*listing.sets, *listing.dumps) if backup.cluster == findings.cluster})
+    absent = [stack for stack in stacks if not services_of(stack, findings.workloads)]
+    in_folder = {volume for workload in findings.workloads for volume in mounted(workload)}
+    found: list[str] = []
+    for stack in [cover.stack] if cover.stack in stacks else absent:
+        if backup := newest.newest_data(listing, findings.cluster, stack, findings.at_s):
+            found += (part.volume for part in backup.parts if part.volume not in in_folder)
+    return found
 
 
 def _places(findings: RebuildFacts, sources: Mapping[str, Fill]) -> tuple[dict[str, str], list[str]]:

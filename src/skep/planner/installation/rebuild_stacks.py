@@ -131,11 +131,12 @@ def require_images(lost: Mapping[str, str], backup: BackupSet, found: Listing) -
     The tag may have gone back to the code of the files, which does not know the dump's schema. For an image that the
     whole set ran too, no newer dump is to blame, and `lost_image_notes` warns.
     """
-    sources = {backup.source_of(part).id for part in backup.parts if not part.is_dump}
+    sources = {part.taken.id for part in backup.parts if part.taken}
     for whole in (whole for whole in found.sets if whole.id in sources):
         if texts := [_lost_text(name, image) for name, image in lost.items() if whole.images.get(name) != image]:
-            ways = ("To start the tag's current image anyway, add --images folder", other_images_advice(found, backup))
-            raise RefusedError("\n".join((*texts, *ways)))
+            texts.append("To start the tag's current image anyway, add --images folder")
+            texts.append(other_images_advice(found, backup, {*lost.values()}.difference(whole.images.values())))
+            raise RefusedError("\n".join(texts))
 
 
 def lost_image_notes(lost: Mapping[str, str]) -> Iterator[str]:

@@ -42,8 +42,10 @@ def _heading(fill: Fill, noun: str, id: str, time_s: float, now_s: float) -> str
 
 def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
     """The reasons why the data may differ from the user's expectation."""
-    if not findings.at_s and any(begun.id != fill.id and begun.nodes.keys() & fill.nodes for begun in findings.begun):
-        yield f"the backup that an earlier run chose for {', '.join(fill.nodes)} is gone, so it takes the newest"
+    begun_s = {volume: time_of(begun, volume) for begun in findings.begun for volume in begun.nodes}
+    changed = [volume for volume in fill.nodes if volume in begun_s and begun_s[volume] != time_of(fill, volume)]
+    if changed and not findings.at_s:
+        yield f"the backup that an earlier run chose for {', '.join(changed)} is gone, so it takes the newest"
     if fill.backup:
         yield from _data_warnings(fill, fill.backup, findings)
         yield from _image_warnings(fill.backup, findings)
@@ -55,11 +57,10 @@ def fill_warnings(fill: Fill, findings: RebuildFacts) -> Iterator[str]:
 
 def _data_warnings(fill: Fill, backup: BackupSet, findings: RebuildFacts) -> Iterator[str]:
     listing = findings.listings[fill.repository]
-    yield from newest.shrinkage_warnings(listing, backup, is_rebuild=True)
+    yield from newest.shrinkage_warnings(listing, backup, fill.nodes, is_rebuild=True)
     yield from newest.two_times_warnings(backup, fill.nodes)
     yield from passed_over(listing, backup, findings.at_s, is_rebuild=True)
-    if not findings.at_s:
-        yield from newest.newer_data_warnings(listing, backup, is_rebuild=True)
+    yield from newest.newer_data_warnings(listing, backup, is_rebuild=True)
     for volume in fill.nodes:
         singles = volume_snapshots(findings, fill.repository, volume)
         if singles and singles[-1].time_s > time_of(fill, volume):

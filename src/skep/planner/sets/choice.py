@@ -84,12 +84,13 @@ def passed_over(listing: Listing, chosen: BackupSet, at_s: float = 0.0, *, is_re
     if listing.unread:
         broken.append(f"{listing.unread_text}, so a newer backup may exist")
     last_by_origin = {backup.origin: backup for backup in others if backup.is_whole}
+    used = {chosen.source_of(part).id for part in chosen.parts}
     return broken + [
         f"this skips the backups of stack {last.stack} from before cluster {last.cluster} was rebuilt, or from a "
         f"namesake. Their last is of {time_text(last.time_s)} and has {size_text(last.size_bytes)}, against "
         f"{size_text(chosen.size_bytes)}. To take it, run {command_for(last, is_rebuild=is_rebuild)}"
         for origin, last in last_by_origin.items()
-        if origin not in (chosen.origin, listing.origin)
+        if origin not in (chosen.origin, listing.origin) and last.id not in used
     ]
 
 
@@ -97,8 +98,8 @@ def require_past(listing: Listing, newest: BackupSet, now_s: float) -> None:
     """Raise RefusedError if the newest set is from the future. Only a user can tell which clock is wrong."""
     if is_future(newest.time_s, now_s):
         own = (backup for backup in sets_of(listing, newest.cluster, newest.stack) if backup.origin == newest.origin)
-        choices = [*(backup for backup in own if backup.is_whole and backup.id != newest.id), newest]
-        raise future_refusal(f"stack {newest.stack}", choices, now_s, f"skep stack backups {newest.stack}")
+        whole = [backup for backup in own if backup.is_whole]
+        raise future_refusal(f"stack {newest.stack}", whole, now_s, f"skep stack backups {newest.stack}")
 
 
 def refusal_without_at(listing: Listing, newest: BackupSet, now_s: float, *, is_lost: bool = False) -> RefusedError:

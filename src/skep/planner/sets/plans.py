@@ -26,6 +26,7 @@ from skep.model.sets import (
     StackStep,
     StackTransfer,
     StackTransferPlanView,
+    StackTransferRecord,
     StackTransferRequest,
     StoredStackTransfer,
 )
@@ -233,9 +234,11 @@ def _outsiders(stack: CoveredStack) -> Iterator[str]:
     return (f"{outsider.title} stays outside: {outsider.reason.text}" for outsider in stack.outside)
 
 
-def backup_notes(observed: StackObservation) -> Iterator[Remark]:
+def backup_notes(observed: StackObservation, repository: str) -> Iterator[Remark]:
     """What the set will lack, and what the backup waits for."""
     stack = observed.stack
+    if stack.policy.to not in ("", repository):
+        yield Remark(f"a rebuild will not find this backup, because it reads only repository {stack.policy.to}")
     yield from as_notes(_outsiders(stack))
     yield from file_notes(stack.members, [*stack.services.values()])
     for member in (member for member in stack.members if member.dumped_by):
@@ -368,15 +371,18 @@ def image_changes(backup: BackupSet, running: Mapping[str, str]) -> Iterator[str
 
 
 def other_repository_warnings(
-    stored: StoredStackTransfer, chosen: BackupSet, last_good: StackTransfer | None
+    stored: StoredStackTransfer, chosen: BackupSet, record: StackTransferRecord
 ) -> Iterator[str]:
-    """Name the repository of the last good backup, if a restore of the newest data has found only older data."""
+    """Name the other repositories with newer data, for a restore that is meant to take the newest."""
     request = stored.request
     assert request is not None
-    wants_newest = request.kind is not DRILL and not (request.set_id or request.at_s)
-    is_elsewhere = last_good is not None and last_good.repository != stored.transfer.repository
-    if wants_newest and last_good and is_elsewhere and last_good.set_s > chosen.oldest_s:
-        yield f"repository {last_good.repository} has a newer backup. To take it, add --from {last_good.repository}"
+    if request.kind is DRILL or request.set_id or request.at_s:
+        return
+    newer = [dump.repository for dump in record.newer_dumps if dump.set_s > chosen.time_s]
+    if record.last_good and record.last_good.set_s > chosen.oldest_s:
+        newer.append(record.last_good.repository)
+    for other in sorted({*newer} - {stored.transfer.repository}):
+        yield f"repository {other} has a newer backup. To take it, add --from {other}"
 
 
 def restore_notes(stored: StoredStackTransfer, stack: CoveredStack) -> Iterator[str]:

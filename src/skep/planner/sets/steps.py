@@ -304,7 +304,7 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         return replace(_with(stored, error="", failed_step=None, cause=None), outcome=None)
     sentences = [error.removesuffix("."), _describe_volumes(volume_transfer)]
     if stored.older_advice and stored.outcome is TransferState.FAILED and stored.transfer.failed_step in _DUMP_STEPS:
-        sentences.append(stored.older_advice)
+        sentences += ("The dump may be the cause", stored.older_advice)
     return _with(stored, error=". ".join(sentences))
 
 

@@ -174,3 +174,17 @@ def undone_note(jobs: Iterable[str], rolled_back: Collection[str]) -> str:
         return f"If the running release needs it, run `skep job run {job} --wait`"
 
     return "; ".join(f"the restored data lacks the last run of {job}. {advice(job)}" for job in jobs)
+
+
+def older_files_note(job: JobFacts, times_s: Mapping[str, float]) -> str:
+    """Name a job whose last run is in the restored dumps, but not in the older files of its volumes. Empty otherwise.
+
+    Such a job is not marked. A migration often mounts the uploads without writing them, and must not be repeated.
+    """
+    volumes = sorted(volume for volume in job.volumes if times_s.get(volume, job.last_run_s) < job.last_run_s)
+    if not volumes:
+        return ""
+    return (
+        f"the restored files of {', '.join(volumes)} are from before the last run of {job.name}. If it writes "
+        f"there, run `skep job run {job.name} --wait`"
+    )
