@@ -280,15 +280,21 @@ def wait_for(
             if any(line.failed for line in lines):
                 raise _failed_wait(client, wanted, views, lines, narrator, names_domains=names_domains)
             if urls.is_late:
-                late_views = [views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending]
-                advice = (line for view in late_views for line in ways_out(view, views) or ways_back(client, [view]))
-                raise CommandError("\n".join([urls.failure(), *advice]))
+                raise _late_urls(client, wanted, views, urls)
         else:
             raise _late_wait(client, wanted, views, lines, timeout_s)
     for warning in (*urls.unprobed, *(urls.unseen if names_domains else ())):
         tell(f"skep: warning: {warning}")
     _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+
+
+def _late_urls(client: Client, wanted: Sequence[Goal], views: Mapping[str, View], urls: UrlWait) -> CommandError:
+    """The error for the URLs that have not answered in time, with the way back from each release."""
+    lines = [urls.failure()]
+    for stack in (views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending):
+        lines += ways_out(stack, views) or ways_back(client, [stack])
+    return CommandError("\n".join(lines))
 
 
 def _late_wait(
