@@ -101,3 +101,14 @@ async def test_a_rollback_to_before_the_line_keeps_it(app: Application) -> None:
     await app.core.commands.rollback(Key(Kind.STACK, app.name), None, Caller("ann"))
     await app.sim.converged(200)
     assert (await app.do(DRILL)).parts[0].contents
+
+
+@with_application
+async def test_a_restore_says_first_that_a_dump_of_mysql_lacks_other_accounts(app: Application) -> None:
+    login = {"MYSQL_USER": "app", "MYSQL_PASSWORD": "of-app", "MYSQL_RANDOM_ROOT_PASSWORD": "1"}
+    app.db |= {"environment": login, "volumes": ["data:/var/lib/mysql"], "x-skep": {"database": "mysql"}}
+    await app.open()
+    assert (await app.do(BACKUP)).parts[0].recipe == "mysql/user-1"
+    remarks = str((await app.plan(RESTORE)).remarks)
+    assert "the dump of shop_db has no account but MYSQL_USER" in remarks
+    assert "all other users get theirs from the dump" not in remarks
