@@ -93,10 +93,6 @@ class DjangoProject:
         """The site's `release`, `user`, number of `migrations`, `photos` by name, and the `latest` name in Redis."""
         return json.loads(self._ask("GET", "/"))
 
-    def rows(self) -> dict[str, Any]:
-        """The site's `release`, number of `migrations`, and the names of its `rows`, even of those without a file."""
-        return json.loads(self._ask("GET", "/rows"))
-
     def _ask(self, method: str, path: str, body: bytes | None = None) -> str:
         status, text = self.outside.ask(DOMAIN, method, path, body)
         assert status == 200, text

@@ -128,12 +128,10 @@ def advised_restores(laptop: Laptop) -> set[str]:
 
 def check_site(project: DjangoProject, saved: set[str]) -> None:
     """The last release runs on its own schema, with all saved rows, and with the file of the complete backup."""
-    eventually(lambda: project.outside.ask(DOMAIN, "GET", "/rows")[0], 200)
-    found = project.rows()
-    print(f"status called {len(saved)} rows saved, and {len(found['rows'])} are back")
-    assert saved <= set(found["rows"])
+    eventually(lambda: project.outside.ask(DOMAIN, "GET", "/")[0], 200)
+    found = project.state()
+    print(f"status called {len(saved)} rows saved, and {len(found['photos'])} are back")
+    assert saved <= found["photos"].keys()
     assert found["release"] == found["migrations"] == project.release
-    assert (
-        project.laptop.skep("exec", STACK, "web", "--", "sh", "-c", "find /app/media -name cat | xargs cat") == "A cat"
-    )
+    assert found["photos"]["cat"] == "A cat"
     assert "JobsUndone" not in str(status(project.laptop)["problems"])

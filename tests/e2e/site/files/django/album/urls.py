@@ -24,20 +24,17 @@ def state(request):
         {
             "release": RELEASE,
             "user": os.getuid(),
-            "migrations": migrations(),
-            "photos": {Path(row.file.name).name: Path(row.file.path).read_text() for row in Photo.objects.all()},
+            "migrations": MigrationRecorder.Migration.objects.filter(app="album").count(),
+            "photos": {Path(row.file.name).name: content(row) for row in Photo.objects.all()},
             "latest": cache.get("latest"),
         }
     )
 
 
-def rows(request):
-    names = [Path(row.file.name).name for row in Photo.objects.all()]
-    return JsonResponse({"release": RELEASE, "migrations": migrations(), "rows": names})
-
-
-def migrations():
-    return MigrationRecorder.Migration.objects.filter(app="album").count()
+def content(photo):
+    """None for a row that is newer than the restored files."""
+    file = Path(photo.file.path)
+    return file.read_text() if file.exists() else None
 
 
 @require_POST
@@ -47,4 +44,4 @@ def upload(request, name):
     return release(request)
 
 
-urlpatterns = [path("", state), path("release", release), path("rows", rows), path("photos/<slug:name>", upload)]
+urlpatterns = [path("", state), path("release", release), path("photos/<slug:name>", upload)]
