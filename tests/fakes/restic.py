@@ -80,6 +80,7 @@ class SimRepository:
     lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
     unread: the IDs of snapshots whose own files a listing cannot load.
     download_refusal: the storage's reason for refusing a check its packs, as at a cap.
+    breaks_downloads: a check's downloads break off, and restic retries them for a long time.
     """
 
     password: str | None = None
@@ -97,6 +98,7 @@ class SimRepository:
     lost_trees: set[str] = field(default_factory=set)
     unread: set[str] = field(default_factory=set)
     download_refusal: str = ""
+    breaks_downloads: bool = False
 
     def empty(self) -> None:
         """Delete all its files."""
@@ -477,10 +479,23 @@ class _Job:
     def _check(self) -> Steps:
         yield from self._open_locked(exclusive=True)
         yield from self._wait(self.restic.pass_s)
+        if self.repository.breaks_downloads:
+            yield from self._retry_downloads()
         if refusal := self.repository.download_refusal:
             self._print(f"Load(<data/8f9b914546>, 150285, 0) failed: {refusal}", stderr=True)
         if refusal or self.repository.damaged or self.repository.lost_rows or self.repository.lost_trees:
             raise _ExitError(1, "Fatal: repository contains errors")
+
+    def _retry_downloads(self) -> Steps:
+        """A check reports missing packs before it downloads any."""
+        if self.repository.lost_rows or self.repository.damaged:
+            self._print("pack eae6f915: does not exist", stderr=True)
+        request = "Load(<data/8f9b914546>, 150285, 0)"
+        for _ in range(100):
+            self._print(f"{request} returned error, retrying after 1s: unexpected EOF", stderr=True)
+        self._print(f"{request} failed: unexpected EOF", stderr=True)
+        yield from self._wait(RETRY_S)
+        raise _ExitError(130, "the check was not given up")
 
 
 def _tag_lists(words: list[str]) -> list[list[str]]:

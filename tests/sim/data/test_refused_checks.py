@@ -25,6 +25,18 @@ async def test_a_refused_check_stops_no_retention_and_is_not_repeated_soon(shop:
     assert shop.jobs("check") == 1
 
 
+@pytest.mark.slow
+@with_repository
+async def test_broken_downloads_do_not_hide_a_missing_pack(shop: BackedUp):
+    shop.set_policy()
+    await shop.deploy()
+    await shop.back_up_as_scheduled()
+    shop.restic.repository.breaks_downloads = True
+    shop.restic.repository.damaged = True
+    await shop.sleep_past(1800, 60)
+    assert "pack eae6f915" in (await shop.problems(5))["RepositoryDamaged"].error
+
+
 @pytest.mark.parametrize(
     ("chore", "cause", "pauses_s"),
     [

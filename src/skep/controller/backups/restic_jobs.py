@@ -370,6 +370,8 @@ class ResticJobs:
         if now_s - read_s >= PROGRESS_S:
             with suppress(*_RETRIED, NotFoundError, RejectedError):
                 log = await driver.output(part, restic_output.TAIL)
+                if restic_output.is_stuck_check(order.action, log):  # its retries bury any earlier damage
+                    log = await driver.output(part, None)
                 state = restic_output.progress(order, self._used_by(order), part.node_name, log)
             self._progress[order.name] = self._clock.monotonic_s(), state
         return state

@@ -63,7 +63,10 @@ _WORDS = {
     Cause.READ_ONLY: re.compile(r"unable to create lock in backend"),
     Cause.UNDELETED: re.compile(r"unable to remove .* from the repository|^Remove\(<(data|index)/\w+>\) failed"),
 }
-_BROKEN_FILE = r"(?i:no such file|(key|file|object|blob|>) (does not|doesn't) exist|key not found|too.short)"
+_BROKEN_FILE = (
+    r"(?i:no such file|(key|file|object|blob|>) (does not|doesn't) exist|(key|object) not found|too.short"
+    r"|b2_download_file_by_name: 404)"
+)
 """The errors of storages for a missing or truncated file. "The Access Key Id you provided does not exist" is none."""
 _NO_REFUSAL = re.compile(f"{_BROKEN_FILE}|input/output error")
 _FAILED_READ = re.compile(r"(?P<request>Load\(<\w+/\w*>, \d+, \d+\)|List\(\w+\)) failed: (?P<reason>.*)")
@@ -170,6 +173,12 @@ def _is_listing(action: restic.Action) -> bool:
 # --- Progress
 
 
+def is_stuck_check(action: restic.Action, log: Sequence[LogLine]) -> bool:
+    """Whether a running job is a check that has given up one download, and retries others."""
+    is_retrying = any(line.stderr and _RETRY.search(line.text) for line in log)
+    return isinstance(action, restic.Check) and is_retrying and bool(_refusals(log))
+
+
 def progress(order: Order, repository: Repository | None, node: str, log: Sequence[LogLine]) -> JobState:
     """The state of a running job, from the end of its log."""
     status = _last(log, "status")
@@ -178,10 +187,11 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     cause = None if done or total else _why_hopeless(order, retries)
-    if retries and isinstance(order.action, restic.Check) and (refusals := _refusals(log)) and not _damage(log):
+    if is_stuck_check(order.action, log):
         # restic would retry each further pack for 15 minutes too, and the check's lock holds up all backups.
-        cause = Cause.READ_FAILED
-        detail = _redacted(refusals[-1]["reason"], repository)
+        damage = _damage(log)
+        cause = Cause.DAMAGED if damage else Cause.READ_FAILED
+        detail = _redacted(damage[-1] if damage else _refusals(log)[-1]["reason"], repository)
     outcome = _with_advice(_failure(cause, order, node, detail), repository) if cause else None
     return JobState(outcome, may_run=True, has_started=True, done_bytes=done, total_bytes=total, detail=detail)
 
