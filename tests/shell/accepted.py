@@ -26,6 +26,7 @@ FINDINGS = {
         Accepted("maintenance", "SC2086", 'daemon.json" $flags'),
         Accepted("maintenance", "SC2086", "setsid $launcher"),
         Accepted("maintenance", "SC2086", "setsid $scope"),
+        Accepted("recipe", "SC2086", "set -- $databases;"),
         Accepted("sets", "SC2046", "set -- $(ls -ln"),
         Accepted("skep-init", "SC2046", "echo skep-addresses $("),
         Accepted("skep-init", "SC2086", "set -- $SSH_CONNECTION"),

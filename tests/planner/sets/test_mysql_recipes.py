@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import SERVERS
+from skep.model.databases import KNOWN_RECIPES, SERVERS
 from skep.model.stack import ServiceOptions
 from skep.planner.sets.app_requests import app_service, original_of
 from skep.planner.sets.recipes import command_of
@@ -22,7 +22,7 @@ SYSTEM_FOLDERS = ("mysql", "sys", "performance_schema", "#innodb_redo", "lost+fo
 
 CLIENTS = {
     "mysqladmin": "true",
-    "mysqldump": "echo '-- Dump completed'",
+    "mysqldump": """printf '%s\\n' "$@" '-- Dump completed'""",
     "mysql": r"""
         for query; do :; done
         case $query in
@@ -64,6 +64,17 @@ def test_a_database_that_the_account_cannot_see_fails_the_dump(
     assert done.returncode == (1 if missing else 0)
     assert (f"lacks rights: {missing}. As root, run GRANT ALL" in done.stderr) == bool(missing)
     assert (tmp_path / "dump").read_text().endswith("-- skep: end of dump\n") != bool(missing)
+
+
+def test_each_database_reaches_the_dump_under_its_own_name(tmp_path: Path) -> None:
+    names = ["*", " a b", "-x", "it's $HOME"]
+    assert dump(tmp_path, names, SYSTEM_FOLDERS).returncode == 0
+    assert "\n".join(["--databases", "--", *names, "-- Dump completed"]) in (tmp_path / "dump").read_text()
+
+
+@pytest.mark.parametrize("recipe", KNOWN_RECIPES)
+def test_no_dump_has_a_here_document_which_bash_skips_in_a_read_only_container(recipe: str) -> None:
+    assert "<<" not in command_of(AppRole.DUMP, ServiceOptions(), recipe)
 
 
 def test_a_dump_fails_if_it_cannot_list_the_volume(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ The dump has the accounts as statements, and then all databases but those of the
 
 from skep.model.database_servers.record import (
     ALL_ACCOUNTS,
+    DATABASES_AS_ARGUMENTS,
     DatabaseServer,
     Layout,
     LocalCopy,
@@ -138,10 +139,7 @@ unsafe=$(names "$tables
     versioned=$(names "$tables and table_type = 'SYSTEM VERSIONED'") &&
     added=$(names 'select name from mysql.plugin union select name from mysql.func
         union select server_name from mysql.servers') || exit
-set --
-while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
-$databases
-END
+{DATABASES_AS_ARGUMENTS}
 public=$(run_each "select 'show grants for public;' from mysql.user where {_PUBLIC}") || exit
 dump() {{
     skep_client mariadb-dump --system=users --insert-ignore || return

@@ -13,6 +13,7 @@ its place, and the load ends by making it a random one.
 from skep.model.database_images import server_in, tag_of
 from skep.model.database_servers.record import (
     ALL_ACCOUNTS,
+    DATABASES_AS_ARGUMENTS,
     DatabaseServer,
     Layout,
     LocalCopy,
@@ -146,10 +147,7 @@ printf '%s\n' "$login" | sed -E "s/.* IDENTIFIED WITH '([a-z0-9_]+)'.*/{_PLUGIN}
 _DUMP_DATABASES = rf"""
 echo '{_END_OF_ACCOUNTS}'
 unsafe=$(names "select concat(table_schema, '.', table_name) name from {_TABLES} and engine <> 'InnoDB'") || exit
-set --
-while IFS= read -r name; do [ -z "$name" ] || set -- "$@" "$name"; done <<END
-$databases
-END
+{DATABASES_AS_ARGUMENTS}
 if [ $# != 0 ]; then
     run mysqldump dump --single-transaction --no-tablespaces --set-gtid-purged=OFF --routines --events --hex-blob \
         --max-allowed-packet=1G --databases -- "$@"

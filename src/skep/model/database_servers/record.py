@@ -9,6 +9,12 @@ Variables = Mapping[str, str]
 ALL_ACCOUNTS = "the superuser of {service} keeps its current password, and all other users get theirs from the dump"
 """The `accounts_note` of a recipe that saves all accounts."""
 
+DATABASES_AS_ARGUMENTS = "set -f; IFS='\n'; set -- $databases; unset IFS; set +f"
+"""Makes each line of `$databases` an argument of the script.
+
+A here-document may need a temporary file. In a read-only container, bash would skip its loop, and dump no database.
+"""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recipe:
