@@ -32,6 +32,9 @@ BUILDERS: dict[str, Callable[[HostEngine, str], str]] = {
 CLIENTS = {"postgres": "psql -qAt -v ON_ERROR_STOP=1", "mariadb": "mariadb -N", "mysql": "mysql -N"}
 SCHEMAS = Path(__file__).parents[2] / "data/schemas"
 
+_MYSQL_5_CHECK = ("mysqladmin", "-h", "127.0.0.1", "ping")
+"""`database: mysql` needs 8.0, and its health check has an option that older clients refuse."""
+
 
 def _env(variables: Mapping[str, str]) -> list[str]:
     return [f"--env={name}={value}" for name, value in variables.items()]
@@ -100,7 +103,8 @@ class Server:
         return self.sh(f"{CLIENTS[self.database]} <<'END'\n{statements}\nEND")
 
     def wait(self) -> None:
-        words = ["docker", "-H", self.lab.engine.endpoint, "exec", self.id, *recipes.health_test(self.database)]
+        check = _MYSQL_5_CHECK if self.image == MYSQL["5.7"] else recipes.health_test(self.database)
+        words = ["docker", "-H", self.lab.engine.endpoint, "exec", self.id, *check]
 
         def is_ready() -> bool:
             if self.lab.engine.docker("inspect", "--format={{.State.Running}}", self.id) != "true":
