@@ -6,7 +6,7 @@ A *set* is one backup of a stack (`backup_sets.py`). A *drill* is a test restore
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
 
@@ -442,6 +442,11 @@ class StoredStackTransfer:
         """The dumps of a backup that were seen to reach the repository."""
         saved = {step.volume for step in self.steps if step.kind is StackStep.SAVE and step.state == "done"}
         return tuple(part for part in self.transfer.parts if part.volume in saved)
+
+    def with_warning(self, warning: str) -> "StoredStackTransfer":
+        """Add a warning to those that users see. An empty one changes nothing."""
+        warnings = filter(None, dict.fromkeys((self.transfer.warning, warning)))
+        return replace(self, transfer=replace(self.transfer, warning="; ".join(warnings)))
 
     def has_begun(self, *kinds: StackStep) -> bool:
         """Whether something may have been done for a step of these kinds."""

@@ -187,7 +187,7 @@ class StackTransferPlanner:
         notes: list[str] = []
         listing = None
         owner = observed.stack
-        is_lost = request.kind is not DRILL and self._has_lost_data(request, observed)
+        is_lost = backup is None and request.kind is not DRILL and self._has_lost_data(request, observed)
         if backup is None:
             if request.source_stack:
                 owner = await self.owner_of_sets(request.source_stack, owner.cluster)

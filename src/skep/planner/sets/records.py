@@ -101,7 +101,7 @@ def _with_restored_set(document: StoredStackTransfers, restore: StackTransfer) -
     """
     if not restore.is_complete:
         return document
-    if any(part.set_id for part in restore.parts):
+    if restore.is_combined:
         files = [part for part in restore.parts if not part.service]
         if not files:
             return document

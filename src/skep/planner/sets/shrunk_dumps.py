@@ -62,7 +62,7 @@ def with_dump_sizes(
         sizes = known.get(part.volume) or _from_history(document, part.volume)
         known[part.volume], fall = _with_dump(sizes, transfer, part)
         if fall:
-            after = _warned(after, part.service, fall)
+            after = after.with_warning(_warning(transfer.stack, part.service, fall))
     if transfer.state is TransferState.SUCCEEDED and transfer.kind is StackTransferKind.RESTORE:
         loaded = (part for part in transfer.parts if part.service and not transfer.source_stack)
         known |= {part.volume: _with_restore(known.get(part.volume), transfer, part) for part in loaded}
@@ -193,11 +193,9 @@ def _restore_command(stack: str, service: str, dump: SizedDump) -> str:
     return suggest.restore_stack(stack, [service], at=dump.set_id[:ID_SHOWN], repository=dump.repository, wait=True)
 
 
-def _warned(stored: StoredStackTransfer, service: str, fall: Shrinkage) -> StoredStackTransfer:
-    backup = stored.transfer
-    command = _restore_command(backup.stack, service, fall.good)
-    warning = f"{_cause(backup.stack, service, fall)}. `{command}` restores the last good one"
-    return replace(stored, transfer=replace(backup, warning="; ".join(filter(None, (backup.warning, warning)))))
+def _warning(stack: str, service: str, fall: Shrinkage) -> str:
+    command = _restore_command(stack, service, fall.good)
+    return f"{_cause(stack, service, fall)}. `{command}` restores the last good one"
 
 
 def shrinkage_problems(document: StoredStackTransfers, covered: CoveredStack, now_s: float) -> Iterator[ProblemView]:

@@ -192,10 +192,6 @@ def _done(stored: StoredStackTransfer, step: StoredStep) -> StoredStackTransfer:
     return _with_step(_with(stored, lock=""), replace(step, state="done"))
 
 
-def _warned(stored: StoredStackTransfer, warning: str) -> StoredStackTransfer:
-    return _with(stored, warning="; ".join(filter(None, dict.fromkeys((stored.transfer.warning, warning)))))
-
-
 def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFacts) -> StoredStackTransfer:
     """Start each step whose predecessors are done, and show the first running one as the transfer's step."""
     for step in stored.steps:
@@ -236,7 +232,7 @@ def _with_result(stored: StoredStackTransfer, now_s: float) -> StoredStackTransf
         refused = _with(stored, error=stored.request.without_files, failed_step=StackStep.VOLUMES)
         return _with_saved_dumps(replace(refused, outcome=TransferState.FAILED))
     if stored.why_dumps_only:
-        stored = _warned(stored, f"only the dumps are saved, because {stored.why_dumps_only}")
+        stored = stored.with_warning(f"only the dumps are saved, because {stored.why_dumps_only}")
     return _with(stored, size_bytes=sum(part.size_bytes or 0 for part in stored.transfer.parts))
 
 
@@ -281,9 +277,9 @@ def _step_failed(
 ) -> StoredStackTransfer:
     """Fail the transfer at this step. A failure after the seal or in the clean-up is only a warning."""
     if step.kind is StackStep.BUILDS and stored.transfer.kind is BACKUP:
-        return _done(_warned(stored, f"its builds may not be saved yet, and skep keeps trying: {error}"), step)
+        return _done(stored.with_warning(f"its builds may not be saved yet, and skep keeps trying: {error}"), step)
     if step.kind is StackStep.CLEAN:
-        return _ended(_warned(stored, f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
+        return _ended(stored.with_warning(f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind, cause=cause), error)
 
 
@@ -300,7 +296,7 @@ def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
         return _with_saved_dumps(stored)
     if volume_transfer and volume_transfer.transfer.state is TransferState.SUCCEEDED:
         # The volumes have the restored data after all, so the restore counts as a success.
-        stored = _warned(stored, f"it was too late to roll back: {error}")
+        stored = stored.with_warning(f"it was too late to roll back: {error}")
         return replace(_with(stored, error="", failed_step=None, cause=None), outcome=None)
     sentences = [error.removesuffix("."), _describe_volumes(volume_transfer)]
     if stored.older_advice and stored.outcome is TransferState.FAILED and stored.transfer.failed_step in _DUMP_STEPS:
@@ -313,9 +309,9 @@ def _with_saved_dumps(stored: StoredStackTransfer) -> StoredStackTransfer:
     dumps = stored.saved_dumps
     stored = _with(stored, dumps_only=bool(dumps))
     if not dumps:
-        return _warned(stored, "no data was saved") if stored.outcome is TransferState.SKIPPED else stored
+        return stored.with_warning("no data was saved") if stored.outcome is TransferState.SKIPPED else stored
     if stored.outcome is not TransferState.SKIPPED:
-        return _warned(stored, saved_dumps_note(stored))
+        return stored.with_warning(saved_dumps_note(stored))
     stored = replace(stored, outcome=None, why_dumps_only=stored.transfer.error)
     return _with(stored, parts=dumps, error="", failed_step=None, cause=None)
 
@@ -379,7 +375,7 @@ def _ended(stored: StoredStackTransfer, now_s: float) -> StoredStackTransfer:
 
 def cleaned(stored: StoredStackTransfer, leftovers: str) -> StoredStackTransfer:
     """Reduce a transfer to its entry in the history, after its clean-up. `leftovers` is a warning, or empty."""
-    return StoredStackTransfer(_warned(stored, leftovers).transfer)
+    return StoredStackTransfer(stored.with_warning(leftovers).transfer)
 
 
 # --- Steps without jobs
@@ -490,7 +486,7 @@ def _with_volume_results(stored: StoredStackTransfer, volume_transfer: StoredTra
     result = volume_transfer.transfer
     stored = _with(stored, services=result.services, outage_s=result.outage_s, undo=undo_commands(volume_transfer))
     stored = _with(stored, frozen_s=result.frozen_s, freeze_fault=result.freeze_fault)
-    return stored if result.warning in stored.transfer.warning else _warned(stored, result.warning)
+    return stored if result.warning in stored.transfer.warning else stored.with_warning(result.warning)
 
 
 def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTransfer:
@@ -541,7 +537,7 @@ def _follow_builds(stored: StoredStackTransfer, step: StoredStep, facts: StackTr
     if isinstance(outcome, JobFailure):
         return _step_failed(stored, step, f"{message}: {outcome.message}", facts)
     if isinstance(outcome, Done):
-        return _done(_warned(stored, "; ".join(outcome.warnings)), step)
+        return _done(stored.with_warning("; ".join(outcome.warnings)), step)
     return Wait(message, BUILDS_S if stored.transfer.kind is BACKUP else math.inf)
 
 
@@ -594,7 +590,9 @@ def _after_success(
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
     if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
-        stored = _warned(stored, "the stack got other images during the backup, so its files may be from after that")
+        stored = stored.with_warning(
+            "the stack got other images during the backup, so its files may be from after that"
+        )
     return _done(stored, step)
 
 
@@ -603,7 +601,7 @@ def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) ->
     if report.volume_bytes:
         stored = replace(stored, volume_bytes=(*stored.volume_bytes, (step.volume, report.volume_bytes)))
     for warning in report.warnings:
-        stored = _warned(stored, f"the {step.kind} of {stored.transfer.stack}_{step.service}: {shortened(warning)}")
+        stored = stored.with_warning(f"the {step.kind} of {stored.transfer.stack}_{step.service}: {shortened(warning)}")
     if report.contents is None:
         return stored
     parts = stored.transfer.parts
