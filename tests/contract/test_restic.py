@@ -43,6 +43,7 @@ from skep.model.restic import (
 )
 from skep.planner.backups.restic_requests import service_body
 from skep.planner.backups.retention import surplus_backups
+from tests.contract.batch_checks import BATCH_CHECKS
 from tests.contract.change_checks import (
     a_read_of_changes_finds_each_missing_pack,
     a_read_skips_only_what_its_base_has,
@@ -307,6 +308,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     the_next_server_removes_a_passing_job_that_has_ended,
     missing_settings_are_named,
     *SET_CHECKS,
+    *BATCH_CHECKS,
 ]
 
 

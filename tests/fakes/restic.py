@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from skep.model.engine import Volume
 from skep.model.logs import SECOND_NS, LogLine
 from skep.model.restic import HELPER_LABEL, Repository
+from skep.planner.backups.restic_batches import INCOMPLETE_CODE
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from tests.fakes.kernel import Kernel
 
@@ -112,7 +113,7 @@ class SimRepository:
 
 
 class FakeRestic:
-    """`calls` has the host's name and the arguments of each job that has started.
+    """`calls` has the host's name and the arguments of each order that has started.
 
     open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that has --force or --parent.
     delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
@@ -163,9 +164,8 @@ class FakeRestic:
         self, id: str, host: "Host", container: Any, state: Callable[[], str], end: Callable[[int], None]
     ) -> None:
         """Run the job of a container's body or a task's ContainerSpec. `state` is running, stopped or killed."""
-        job = _Job(self, host, container)
+        job = (_Batch if _words(container)[0].isdecimal() else _Job)(self, host, container)
         self.logs[id] = host, job.log
-        self.calls.append((host.name, job.words))
         steps, booted_s = job.steps(), host.started_s
 
         def tick() -> None:
@@ -199,6 +199,62 @@ def _mounts(container: Any) -> list[Any]:
     return list(container.get("Mounts") or (container.get("HostConfig") or {}).get("Mounts") or [])
 
 
+def _words(container: Any) -> list[str]:
+    return list(container.get("Args") or container["Cmd"])
+
+
+class _Batch:
+    """Runs the orders of a batch as jobs, stage by stage, and joins their logs."""
+
+    def __init__(self, restic: FakeRestic, host: "Host", container: Any) -> None:
+        self.restic, self.host, self.container = restic, host, container
+        self.log: list[LogLine] = []
+        self.code = 0
+        self._jobs: dict[str, _Job] = {}
+        self._results: list[str] = []
+        targets = [mount["Target"] for mount in _mounts(container)]
+        assert len(targets) == len(set(targets)), "Docker refuses two mounts at one path"
+
+    def steps(self) -> Steps:
+        stage, words = {}, []
+        for word in _words(self.container):
+            if word not in ("and", "then"):
+                words.append(self._jobs[word[1:]].snapshot_id if word.startswith("@") else word)
+                continue
+            number, split = words[0], words.index("--")
+            own = {"Env": [*self.container["Env"], *words[1:split]], "Args": words[split + 1 :]}
+            self._jobs[number] = _Job(self.restic, self.host, {**self.container, **own})
+            stage[number], words = self._jobs[number].steps(), []
+            if word == "then":
+                yield from self._finish(stage)
+                if self.code not in (0, INCOMPLETE_CODE):
+                    return
+
+    def _finish(self, stage: dict[str, Steps]) -> Steps:
+        for tick in count():
+            for number, steps in list(stage.items()):
+                job = self._jobs[number]
+                known = len(job.log)
+                has_ended = next(steps, True)
+                self.log += (LogLine(line.time_ns, line.stderr, f"{number} {line.text}") for line in job.log[known:])
+                if has_ended:
+                    del stage[number]
+                    last = next((line.text for line in reversed(job.log) if not line.stderr), "")
+                    self._results.append(f"{number}={job.code} {last}")
+                    if job.code and self.code in (0, INCOMPLETE_CODE):
+                        self.code = job.code
+            if not stage or tick * TICK_S % 1 == 0:
+                now_ns = int(self.restic.kernel.clock.wall_s() * SECOND_NS)
+                self.log += (LogLine(now_ns, False, text) for text in self._results)
+            if not stage:
+                return
+            yield
+
+    def release(self, *, killed: bool) -> None:
+        for job in self._jobs.values():
+            job.release(killed=killed)
+
+
 class _ExitError(Exception):
     """Its arguments are the code and the message."""
 
@@ -206,15 +262,21 @@ class _ExitError(Exception):
 class _Job:
     def __init__(self, restic: FakeRestic, host: "Host", container: Any) -> None:
         self.restic, self.host, self.kernel = restic, host, restic.kernel
-        self.words: list[str] = list(container.get("Args") or container["Cmd"])
+        self.words = _words(container)
+        restic.calls.append((host.name, self.words))
         self.options = {name: value for name, _, value in (one.partition("=") for one in self.words)}
         self.env = {name: value for name, _, value in (one.partition("=") for one in container["Env"])}
         sources = {one["Target"]: one["Source"] for one in _mounts(container)}
         for secret in container.get("Secrets", ()):
             content = host.swarm.objects.contents[secret["SecretID"]]
             sources[f"/run/secrets/{secret['File']['Name']}"] = content.decode().strip()
-        self.path = next((target for target in sources if target.startswith(("/volumes/", "/dumps/", "/builds/"))), "")
-        self.volume, self.source = sources.get(self.path, ""), sources.get("/source", "")
+        self.root, self.snapshot_id = self.env["SKEP_ROOT"], ""
+        # A restore names the folder that its volume is in, and any other command names the volume itself.
+        inside = [target for target in sources if target.startswith(f"{self.options.get('--target')}/")]
+        assert len(inside) <= 1, "the restore would empty the other volumes"
+        target = next((target for target in (*inside, *self.words[1:2]) if target in sources), "")
+        self.path = target.removeprefix(self.root)
+        self.volume, self.source = sources.get(target, ""), sources.get(f"{self.root}/source", "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
         self.repository = restic.repositories[self.env.get("RESTIC_REPOSITORY", "")]
         self.hostname = container["Hostname"]
@@ -363,6 +425,7 @@ class _Job:
             tags += (f"skep.postgres={content.major}",)
         saved = SimSnapshot(self._new_id(), host, self.path, tags, time_s, content, cached_on=self.host.name)
         self.repository.snapshots.append(saved)
+        self.snapshot_id = saved.id
         self._changed(f"saved {self.volume}")
         self._print({"message_type": "summary", "snapshot_id": saved.id, **_shown(saved)["summary"]})
         if is_partial:
@@ -417,7 +480,7 @@ class _Job:
 
     def _restore(self) -> Steps:
         found = yield from self._open_snapshot()
-        if not found.path.startswith(folder := self.options["--target"]):
+        if not found.path.startswith(folder := self.options["--target"].removeprefix(self.root)):
             raise _ExitError(1, f"path {folder[1:]}: not found")
         assert found.path == self.path, "restic would write into the container, and empty the volume"
         before, always = self._content(), self.options["--overwrite"] == "always"

@@ -48,9 +48,8 @@ FINDINGS = {
         Accepted("exec", "SC2086", "-$pid;"),
         Accepted("exec", "SC2086", "<$process/"),
         Accepted("restic", "SC2046", "[ $(wc -l"),
-        Accepted("restic", "SC2046", "[ $(find $work/files -mindepth 3 -print0 | tr"),
+        Accepted("restic", "SC2046", "-mindepth 3 -print0 | tr"),
         Accepted("restic", "SC2086", "$count "),
-        Accepted("restic", "SC2086", "[ ${size:-0} -le"),
         Accepted("sets", "SC2086", "exit $1;"),
     ],
     "The value is an AppRole or a FreezeAction, or the latter with the number of its attempt.": [

@@ -29,7 +29,7 @@ from skep.model.hosts import Install
 from skep.model.installation import Setup, Stamp, StoreKind
 from skep.model.leadership import LeaderView
 from skep.model.stack import ServiceOptions
-from skep.planner.backups import restic_requests
+from skep.planner.backups import restic_batches, restic_requests
 from skep.planner.doctor import mounts
 from skep.planner.doctor import requests as doctor
 from skep.planner.sets import app_requests, recipes
@@ -89,6 +89,7 @@ def _constants() -> list[Script]:
         Script("instance-ssh", instance_ssh.install_script(Install.DISTRIBUTION)),
         Script("instance-ssh", instance_ssh.install_script(Install.DOCKER)),
         Script("restic", restic_requests.SCRIPT),
+        Script("batch", restic_batches.BATCH_SCRIPT),
         Script("sets", app_requests.CHORE_SCRIPT),
         Script("sets", app_requests.COMMAND_SCRIPT),
         Script("sets", app_requests._HEALTH_SCRIPT),

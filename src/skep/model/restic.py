@@ -1,7 +1,7 @@
 """Repositories, their snapshots, and the orders for restic jobs with their outcomes.
 
 An `Order` asks for one job, which carries out an `Action` and ends with an `Outcome`. An action that is called
-exclusive waits for all other jobs on its repository, and makes them wait.
+exclusive waits for all other jobs on its repository, and makes them wait. Several orders may share a job, a *batch*.
 
 Each pass of a backup saves a *draft*. Only `Confirm` makes it a backup, after skep has seen that the copy is whole.
 So the repository alone tells which snapshots are good, even after a crash or the loss of skep's state.
@@ -23,7 +23,7 @@ HELPER_LABEL = "skep.restic"
 """The label of a job's service or container, beside that of a run. Its mounts make it no user of a volume."""
 
 VOLUME_LABEL = "skep.restic.volume"
-"""The label that names the volume of a transfer's job."""
+"""The label that names the volumes of a transfer's job, with commas between them."""
 TARGET_LABEL = "skep.restic.target"
 """The label of a transfer's job that writes its volume. It names the node, and is empty on a plain Engine."""
 
@@ -321,6 +321,15 @@ ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | Fe
 
 
 @dataclass(frozen=True, slots=True)
+class BatchPlace:
+    """The place of an order among the `total` orders of a batch. It runs after those of all earlier stages."""
+
+    number: int
+    total: int
+    stage: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Order:
     """The request for one restic job. The same order is needed to create, observe, stop and remove it.
 
@@ -331,6 +340,7 @@ class Order:
         Other locks count as stale after 30 minutes.
     candidate: the repository with secrets that are being tested. The outcome says nothing about those in effect.
     owner: for a job of a stack's transfer, its OWNER_LABEL. That replaces VOLUME_LABEL and TARGET_LABEL.
+    place: set in a batch. Its orders have the same name, node and repository, and are created and stopped together.
     """
 
     name: str
@@ -341,6 +351,7 @@ class Order:
     lane: str = ""
     candidate: Repository | None = None
     owner: str = ""
+    place: BatchPlace | None = None
 
 
 # --- Outcomes

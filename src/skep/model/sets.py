@@ -43,6 +43,8 @@ class StackStep(StrEnum):
     """Run the service's `verify` command against its copy."""
     FINISH = "finish"
     """Stop a loaded copy cleanly."""
+    PREPARE = "prepare"
+    """While the dumps are loaded, have the transfer of the volumes do all that precedes its stop."""
     VOLUMES = "volumes"
     """Save or fill the stack's volumes, in one transfer."""
     INIT = "init"
@@ -355,6 +357,7 @@ class StoredStep:
     state: it is `started` before anything is done for it, and `seen` once its job is known to exist. After a failure of
         the transfer, it is `aborted` if it ran, and `skipped` if it waited.
     tries: the number of its jobs that have failed.
+    batch: the numbers of all steps that share its job, or none if it has its own.
     """
 
     number: int
@@ -367,6 +370,7 @@ class StoredStep:
     state: Literal["waiting", "started", "seen", "done", "aborted", "skipped"] = "waiting"
     tries: int = 0
     retry_s: float = 0.0
+    batch: tuple[int, ...] = ()
 
     @property
     def is_running(self) -> bool:
@@ -426,7 +430,8 @@ class StoredStackTransfer:
     @property
     def has_files_beside_dumps(self) -> bool:
         """Whether it is a backup whose volume transfer starts together with its dumps."""
-        return self.volumes is not None and self.volumes.awaits_dumps
+        is_backup = self.transfer.kind is StackTransferKind.BACKUP
+        return is_backup and self.volumes is not None and self.volumes.awaits_dumps
 
     @property
     def running(self) -> list[StoredStep]:

@@ -11,7 +11,7 @@ from typing import Literal, Self
 
 from skep.model.backup_policy import STOP_DEADLINE_S, While
 from skep.model.freezes import LongFreeze
-from skep.model.restic import Cause
+from skep.model.restic import BatchPlace, Cause
 from skep.model.stack import Dependency
 
 
@@ -459,7 +459,7 @@ class StackVolumesRequest:
     source_stack: the other stack whose set a restore reads, if any.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     selected: the services to whose volumes a restore is limited, by their short names.
-    awaits_dumps: a backup begins beside the stack's dumps, and takes only drafts until they are written.
+    awaits_dumps: it begins while the stack's dumps are written or loaded, and takes only drafts until that is done.
     defers_full_read: a backup leaves the weekly read of all files to another one.
     is_frequent: as in `StoredTransfer`.
     """
@@ -533,11 +533,12 @@ class Dependant:
 
 @dataclass(frozen=True, slots=True)
 class StoredJob:
-    """A restic job, which is stored before it is created.
+    """The work of a restic job for one step and volume. It is stored before the job is created.
 
     has_ended: its process was seen to end.
     is_sealed: it can never run again. It only keeps its name taken, so that no late request creates it anew.
     parent: the snapshot from which a draft, or the pass of a stop, takes the unchanged files.
+    place: set if the job is a batch. Several of these records then have its name.
     """
 
     name: str
@@ -548,6 +549,7 @@ class StoredJob:
     has_ended: bool = False
     is_sealed: bool = False
     parent: str = ""
+    place: BatchPlace | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -561,10 +563,11 @@ class StoredTransfer:
 
     Its restic jobs:
 
-    jobs: those of the present step. `serial` counts all so far, and numbers their names.
+    jobs: those of the present step, and what their batches do for later steps. `serial` numbers their names.
     spent: those that have ended or were given up, until they are removed. One of them may still run.
     retry_s: no job starts before this time.
     is_anywhere: jobs that need no volume run on any node, because theirs has failed.
+    is_unbatched: each volume gets its own jobs, because a missing one has kept a batch from starting.
     has_drafts: it may have left unconfirmed snapshots, which its last step discards.
     has_repository: the repository is known to exist, so the transfer does not create it.
 
@@ -591,7 +594,7 @@ class StoredTransfer:
     queued: the workloads that wait for their turn: to stop while it `is_halted`, and to start after that. The last
         turn came at `turn_s`.
     is_loaded: the volumes that are loaded in place are complete, and nothing writes them.
-    awaits_dumps: the stack's dumps are still being written, so a backup takes only drafts. That ended at `dumped_s`.
+    awaits_dumps: the stack's dumps are being written or loaded, so it takes only drafts. That ended at `dumped_s`.
     """
 
     transfer: Transfer
@@ -628,6 +631,12 @@ class StoredTransfer:
     dumped_s: float = 0.0
     is_frequent: bool = False
     has_timed_out: bool = False
+    is_unbatched: bool = False
+
+    @property
+    def present_jobs(self) -> tuple[StoredJob, ...]:
+        """The jobs of the present step."""
+        return tuple(job for job in self.jobs if job.step is self.transfer.step)
 
     @property
     def unhindered_s(self) -> float:

@@ -42,10 +42,10 @@ def back_up(parent=PARENT, faults=None, **fields):
         document = with_progress(stored, stored.items[0], document)
         jobs = {}
         for job in stored.jobs:
-            words = container_body(JobInputs(orders.order_of(stored, job), None, "", "", {}))["Cmd"]
+            words = container_body(JobInputs([orders.order_of(stored, job)], None, "", "", {}))["Cmd"]
             options.append(" ".join(word for word in words[2:] if not word.startswith(("--tag", "--host"))))
             name = f"job{len(options)}"
-            jobs[job.name] = JobState(faults.get(name, Snapshot(name, "data", SnapshotKind.DRAFT, NOW_S)))
+            jobs[job.volume] = JobState(faults.get(name, Snapshot(name, "data", SnapshotKind.DRAFT, NOW_S)))
         due = freezes.due_orders(stored).items()
         reports = {id: faults.get(f"{order.action} {order.attempt}", VOUCHED) for id, order in due}
         decision = steps.advance(stored, replace(facts, jobs=jobs, reports=reports))

@@ -64,7 +64,7 @@ def seen(*users: VolumeUser, **fields: Any) -> TransferFacts:
 
 def ended(outcome: restic.Outcome | Cause, *users: VolumeUser, **fields: Any) -> TransferFacts:
     outcome = JobFailure(outcome, "no luck") if isinstance(outcome, Cause) else outcome
-    return seen(*users, jobs={"job": JobState(outcome, may_run=False)}, **fields)
+    return seen(*users, jobs={"data": JobState(outcome, may_run=False)}, **fields)
 
 
 def snapshot(id: str) -> Snapshot:
@@ -95,7 +95,7 @@ def states(stored: StoredTransfer) -> Iterator[StoredTransfer]:
         step = stored.transfer.step
         outcome: restic.Outcome = Space(True, False, 1, 100) if step is TransferStep.MEASURE else Done()
         outcome = snapshot(step) if step in (*orders.BACKUPS, TransferStep.KEEP, TransferStep.CONFIRM) else outcome
-        jobs = {job.name: JobState(outcome, may_run=False) for job in stored.jobs}
+        jobs = {job.volume: JobState(outcome, may_run=False) for job in stored.present_jobs}
         facts = seen(STOPPED if stored.is_halted else UP, jobs=jobs, labels=labels)
         facts = replace(
             facts, now_s=NOW_S + second, observed=facts.observed if steps.needs_observation(stored) else None
@@ -152,7 +152,6 @@ SUCCESSES = {
         at("restore", "queued", must_save=True, steps=steps.steps_of(TransferKind.RESTORE, saves=False)),
         [
             ("running", "A", restic.Read("old")),
-            ("stopped", "A", restic.Measure("data")),
             ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
         ],
         {"fill": "pinned", "saved_snapshot": ""},
@@ -162,9 +161,8 @@ SUCCESSES = {
         [
             ("running", "A", restic.Lock()),
             ("running", "A", restic.Read("old")),
-            ("running", "A", restic.Backup("data")),
-            ("running", "A", restic.Read("first-save")),
-            ("stopped", "A", restic.Measure("data")),
+            ("running", "A", restic.Backup("data", ignores_ctime=True)),
+            ("running", "A", restic.Read("first-save", base="old")),
             ("stopped", "A", restic.Backup("data", read_all=True, is_replaced=True)),
             ("stopped", "A", restic.Read("save", base="first-save")),
             ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
@@ -176,7 +174,6 @@ SUCCESSES = {
         [
             ("running", "A", restic.Lock()),
             ("running", "A", restic.Read("old")),
-            ("stopped", "A", restic.Measure("data")),
             ("stopped", "A", restic.Backup("data", read_all=True)),
             ("stopped", "A", restic.Read("save")),
             ("stopped", "A", restic.Confirm("data", "save", SnapshotKind.REPLACED)),
@@ -191,9 +188,9 @@ SUCCESSES = {
 @pytest.mark.parametrize(("stored", "jobs", "result"), SUCCESSES.values(), ids=SUCCESSES)
 def test_jobs_run_in_order_on_their_nodes(stored, jobs, result) -> None:
     history = list(states(stored))
-    sent = [(state.is_halted, orders.order_of(state, job)) for state in history for job in state.jobs]
+    sent = [(state.is_halted, orders.order_of(state, job)) for state in history for job in state.present_jobs]
     assert [("stopped" if is_halted else "running", order.node, order.action) for is_halted, order in sent] == jobs
-    assert len({order.name for _, order in sent}) == len(jobs)
+    assert len({(order.name, order.place) for _, order in sent}) == len(jobs)
     check(history[-1], {"state": "succeeded", "warning": "", **result})
 
 
@@ -371,7 +368,7 @@ HARMLESS = (
     replace(WRITER, step=TransferStep.SAVE),
 )
 WRITING = Wait("waiting until job late on b has certainly ended", 180)
-TROUBLED = seen(jobs={"job": JobState(has_started=True, detail="timeout")})
+TROUBLED = seen(jobs={"data": JobState(has_started=True, detail="timeout")})
 JOBS = {
     "a copy is partial before the first write": (at("move", "first-restore"), seen(), {"fill": "partial"}),
     "volumes are copied together": (at("move", "backup", cargo=(DATA, LOG)), seen(), {"nodes": ["A", "A"]}),

@@ -316,7 +316,7 @@ class ClusterVolumes:
         if transfer.step in _BEFORE_STOP:
             users += await self._unmanaged_containers(stored, [node for node in data.nodes if node.id in nodes])
         placement_fault = await self._placement_fault(stored, data)
-        targets_lack_volumes = transfer.step is TransferStep.STOP and await self._targets_lack_volumes(stored, data)
+        absent = await self._absent_volumes(stored, data) if transfer.step is TransferStep.STOP else ()
         task_ids = {task.id for service in services for task in data.tasks_of(service) if task.node_id in nodes}
         may_constrain = transfer.step in (TransferStep.QUEUED, TransferStep.CONSTRAIN)
         return TransferObservation(
@@ -328,7 +328,7 @@ class ClusterVolumes:
             strays={pin.volume: pin.strayed_to for pin in pins if pin.strayed_to},
             unconstrained=[service.name for service in _unconstrained(data, transfer.volumes)] if may_constrain else (),
             placement_fault=placement_fault,
-            targets_lack_volumes=targets_lack_volumes,
+            absent=absent,
         )
 
     async def _placement_fault(self, stored: StoredTransfer, data: SwarmData) -> str:
@@ -338,16 +338,14 @@ class ClusterVolumes:
         faults = (plans.late_placement_fault(change, data, specs) for change in changes)
         return next(filter(None, faults), "")
 
-    async def _targets_lack_volumes(self, stored: StoredTransfer, data: SwarmData) -> bool:
-        """Whether all volumes were new to their targets in the plan, and these nodes' engines still say so."""
+    async def _absent_volumes(self, stored: StoredTransfer, data: SwarmData) -> list[str]:
+        """The volumes that were new to their targets in the plan, and that these nodes' engines still lack."""
+        absent = []
         for item in stored.items:
             node = data.node(item.target_id) if item.is_new else None
-            if node is None:
-                return False
-            presence = await self.pins.look_for(stored.transfer.cluster, item.volume, [node])
-            if not presence.lacks:
-                return False
-        return True
+            if node and (await self.pins.look_for(stored.transfer.cluster, item.volume, [node])).lacks:
+                absent.append(item.volume)
+        return absent
 
     async def _unmanaged_containers(self, stored: StoredTransfer, nodes: Sequence[Node]) -> list[VolumeUser]:
         """The running containers that mount the volumes and belong to no service, so that no stop would reach them.

@@ -23,7 +23,7 @@ from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
-from skep.planner.backups import orders, steps
+from skep.planner.backups import batches, orders, steps
 from skep.planner.backups.records import with_progress
 from skep.planner.backups.reports import end_event
 from skep.planner.backups.steps import TransferFacts, Wait
@@ -177,10 +177,14 @@ class TransferDriver:
 
         The cluster is read less often while all jobs run, but always after one has ended, if the step depends on it.
         """
-        jobs = {
-            job.name: work.refused.get(job.name) or await self._jobs.watch(orders.order_of(stored, job))
-            for job in stored.jobs
-        }
+        jobs: dict[str, JobState | None] = {}
+        for name, batch in batches.by_name(stored.present_jobs).items():
+            volumes = [job.volume for job in batch]
+            if refusal := work.refused.get(name):
+                jobs |= dict.fromkeys(volumes, refusal)
+            else:
+                states = await self._jobs.watch(*(orders.order_of(stored, job) for job in batch))
+                jobs |= zip(volumes, states, strict=True)
         work.note_bytes(jobs.values())
         all_jobs_run = bool(jobs) and all(state and not state.outcome for state in jobs.values())
         if not steps.needs_observation(stored) or (all_jobs_run and work.since(work.observed_s) < OBSERVE_S):
@@ -231,9 +235,9 @@ class TransferDriver:
     async def _act(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> None:
         """Do what the stored state asks for: create its missing jobs, have its workloads stop, and set its pins."""
         transfer = stored.transfer
-        for job in (job for job in stored.jobs if facts.jobs[job.name] is None):
-            with work.creating(job.name):
-                await self._jobs.create(orders.order_of(stored, job))
+        for name in dict.fromkeys(job.name for job in stored.present_jobs if facts.jobs[job.volume] is None):
+            with work.creating(name):
+                await self._jobs.create(*(orders.order_of(stored, job) for job in stored.jobs if job.name == name))
         if facts.observed and transfer.step is TransferStep.STOP:
             for user in facts.observed.users:
                 if user.is_unsettled and user.name not in stored.queued:
@@ -257,7 +261,13 @@ class TransferDriver:
 
     async def _remove_spent_jobs(self, stored: StoredTransfer, work: _Work) -> StoredTransfer:
         """Stop and remove the spent jobs as far as that is safe, and store which are left."""
-        remains = {job: await self._retire(stored, job, work) for job in stored.spent}
+        at_work = {job.name for job in stored.jobs}  # a batch stays until all its work is spent
+        remains: dict[StoredJob, StoredJob | None] = {}
+        for name, batch in batches.by_name(stored.spent).items():
+            if name not in at_work:
+                latest = max(batch, key=lambda job: job.has_ended)
+                left = await self._retire(stored, latest, work)
+                remains |= {job: left and replace(job, is_sealed=left.is_sealed) for job in batch}
         if all(job == left for job, left in remains.items()):
             return stored
 
@@ -306,6 +316,6 @@ def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | 
     total = sum(state.total_bytes for state in states)
     # A read reports no total, and that of a restore grows while it compares files. The snapshots' size stands in.
     if step is TransferStep.READ or (total and step in (TransferStep.FIRST_RESTORE, TransferStep.RESTORE)):
-        volumes = {job.volume for job in stored.jobs}
+        volumes = {job.volume for job in stored.present_jobs}
         total = max(total, sum(item.size_bytes or 0 for item in stored.items if item.volume in volumes))
     return TransferProgress(step, wait.why, min(done, total) if step is TransferStep.READ else done, total)

@@ -99,8 +99,9 @@ class Marks:
 
     async def _adopt_orphans(self, cluster: str, jobs: Iterable[Mapping[str, str]], engine: str = "") -> None:
         """Store each job that no transfer names, so that the driver stops it. `jobs` has the labels of each."""
-        known = {job.name for stored in self.records.unfinished() for job in (*stored.jobs, *stored.spent)}
-        for job in (marks.job_of(labels, engine) for labels in jobs):
-            if job.name.removesuffix(DISK) not in known:
+        stored_jobs = (job for stored in self.records.unfinished() for job in (*stored.jobs, *stored.spent))
+        known = {(job.name, job.volume) for job in stored_jobs}
+        for job in (job for labels in jobs for job in marks.jobs_of(labels, engine)):
+            if (job.name.removesuffix(DISK), job.volume) not in known:
                 adopted = partial(marks.with_orphan, job=job, now_s=self._clock.wall_s(), on_swarm=not engine)
                 await self.records.change(cluster, job.volume, adopted)

@@ -2,6 +2,7 @@
 
 A job is a service in a Swarm, and a container on a plain Engine. A *stored* job belongs to a transfer, whose driver
 takes it through these steps. A *passing* job, such as a listing or a prune, is in no document: `run` sees it through.
+The orders of a batch are created and observed together. Any of them stops or removes the whole job.
 """
 
 import asyncio
@@ -10,12 +11,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
 
+from skep.controller.backups.job_states import JobReading
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.app_jobs import OWNER_LABEL
 from skep.model.engine import ClusterKind, EngineState
-from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError, did_you_mean
+from skep.model.errors import NotReadyError, RejectedError, UnavailableError, did_you_mean
 from skep.model.logs import LogLine
 from skep.model.restic import (
     HELPER_LABEL,
@@ -23,6 +25,7 @@ from skep.model.restic import (
     VOLUME_LABEL,
     Action,
     Backup,
+    BatchPlace,
     Cause,
     CopyVolume,
     FetchBuild,
@@ -42,8 +45,7 @@ from skep.model.restic import (
     Restore,
     Space,
 )
-from skep.model.runs import Job, JobPart, RunState
-from skep.planner.backups import restic_output
+from skep.model.runs import Job
 from skep.planner.backups.policy_checks import access_fault
 from skep.planner.backups.restic_requests import JobInputs, container_body, read_volume, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL
@@ -73,7 +75,7 @@ _RETRIED = (UnavailableError, NotReadyError)
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _Site:
     """Where a job runs: a Swarm, or the plain Engine `source`. `origin` is the ID of either."""
 
     origin: str
@@ -101,52 +103,52 @@ class ResticJobs:
         self._clock = clock
         self.pause = pause
         self._rng = rng
-        self._progress: dict[str, tuple[float, JobState]] = {}
-        """By job, the monotonic time at which its log was last read, and the state that this gave."""
+        self._progress: dict[str, tuple[float, Sequence[LogLine]]] = {}
+        """By job, the monotonic time at which its log was last read, and the lines that this gave."""
         self._passing: dict[str, Order] = {}
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
-    async def create(self, order: Order) -> None:
-        """Create the job, unless it exists. Raises RejectedError if it cannot start.
+    async def create(self, *orders: Order) -> None:
+        """Create the job of one order or of a batch, unless it exists. Raises RejectedError if it cannot start.
 
         On a plain Engine this may have to pull the image.
         """
-        if self.pause.is_on and not isinstance(order.action, ReadOnly):
-            raise RejectedError(self.pause.refusal())
-        actions = (passing.action for passing in self._passing.values())
-        forgotten = (id for action in actions if isinstance(action, Forget) for id in action.snapshots)
-        if isinstance(order.action, Read | Restore) and order.action.snapshot in forgotten:
-            raise RejectedError("this backup is just being removed, because `keep` no longer covers it")
-        place = await self._place(order)
-        for name, driver in self._drivers(order, place).items():
-            own = {HELPER_LABEL: _PASSING} if order.name in self._passing else _stored_labels(order, place)
+        for order in orders:
+            self._require_allowed(order.action)
+        first = orders[0]
+        site = await self._site(first)
+        repository = next(filter(None, map(self._repository, orders)), None)
+        for name, driver in self._drivers(first, site).items():
+            own = {HELPER_LABEL: _PASSING} if first.name in self._passing else _stored_labels(orders, site)
             labels = {**self._jobs.labels(name), **own}
-            has_volume = name == order.name  # the second job of a measurement mounts none
-            inputs = JobInputs(order, self._repository(order), self._image.name, place.origin, labels, has_volume)
-            if place.source:
-                job = await self._on_engine(inputs, place.source)
+            missing = () if name == first.name else _read_volumes(orders)  # a measurement's second job mounts none
+            inputs = JobInputs(orders, repository, self._image.name, site.origin, labels, missing)
+            if site.source:
+                job = await self._on_engine(inputs, site.source)
             else:
                 job = await self._on_swarm(inputs, name)
             await driver.prepare(job)
             await driver.create(job)
 
+    def _require_allowed(self, action: Action) -> None:
+        if self.pause.is_on and not isinstance(action, ReadOnly):
+            raise RejectedError(self.pause.refusal())
+        others = (passing.action for passing in self._passing.values())
+        forgotten = (id for other in others if isinstance(other, Forget) for id in other.snapshots)
+        if isinstance(action, Read | Restore) and action.snapshot in forgotten:
+            raise RejectedError("this backup is just being removed, because `keep` no longer covers it")
+
     async def observe(self, order: Order) -> JobState | None:
         """The job's state, or None if it does not exist. One with an outcome that `may_run` must still be stopped."""
-        place = await self._place(order)
-        state = None
-        for driver in self._drivers(order, place).values():
-            parts = await driver.observe()
-            state = None if parts is None else await self._state(order, place, driver, parts)
-            # The second job of a measurement counts only if the first has found no volume.
-            if not (state and _has_failed_with(state, Cause.NO_VOLUME)):
-                break
+        [state] = await self._observe([order])
         return state
 
-    async def watch(self, order: Order) -> JobState | None:
-        """Observe a job whose outcome is still awaited. That is news, so the `listeners` are told."""
-        state = await self.observe(order)
-        await self._tell(order, state)
-        return state
+    async def watch(self, *orders: Order) -> Sequence[JobState | None]:
+        """Observe the orders of a job whose outcomes are still awaited. Those are news, so the `listeners` are told."""
+        states = await self._observe(orders)
+        for order, state in zip(orders, states, strict=True):
+            await self._tell(order, state)
+        return states
 
     async def _tell(self, order: Order, state: JobState | None) -> None:
         if state and state.outcome and (repository := self.repositories.get(order.repository)):
@@ -155,11 +157,11 @@ class ResticJobs:
 
     async def stop(self, order: Order) -> bool:
         """Stop the job. Returns whether it has certainly ended for good: it may write on while its node is down."""
-        return all([await driver.end() for driver in self._drivers(order, await self._place(order)).values()])
+        return all([await driver.end() for driver in self._drivers(order, await self._site(order)).values()])
 
     async def remove(self, order: Order) -> None:
         """Remove the job. Afterwards nothing tells whether it still runs, so stop it first if it `may_run`."""
-        for driver in self._drivers(order, await self._place(order)).values():
+        for driver in self._drivers(order, await self._site(order)).values():
             await driver.remove()
         self._progress.pop(order.name, None)
 
@@ -177,21 +179,28 @@ class ResticJobs:
         If the call is cancelled, the job goes on, and a call with the same order takes it over. A prune and a job
         that reads without a lock first wait for each other.
         """
+        [outcome] = await self.run_batch([order], limit_s)
+        return outcome
+
+    async def run_batch(self, orders: Sequence[Order], limit_s: float) -> list[Outcome]:
+        """Like `run`, for all orders of one job."""
+        order = orders[0]
         while any(_must_take_turns(order, other) for other in self._passing.values()):
             await self._clock.sleep(POLL_MAX_S)
         self._passing[order.name] = order
         try:
-            state = await self._follow(order, limit_s)
+            states = await self._follow(orders, limit_s)
+            needs_stop = any(state.may_run and not _has_failed_with(state, Cause.NODE_DOWN) for state in states)
             with suppress(*_RETRIED, RejectedError, TimeoutError):
                 async with asyncio.timeout(CLEANUP_S):
-                    while state.may_run and not _has_failed_with(state, Cause.NODE_DOWN) and not await self.stop(order):
+                    while needs_stop and not await self.stop(order):
                         await self._clock.sleep(POLL_MAX_S / 4)
             with suppress(*_RETRIED, RejectedError):  # the next job's sweep tries again
                 await self.remove(order)
                 await self._sweep(order)
         finally:
             self._passing.pop(order.name, None)
-        return state.outcome or _timeout_failure(state, limit_s)
+        return [state.outcome or _timeout_failure(state, limit_s) for state in states]
 
     async def measure(self, cluster: str, node: str, volume: str, *, is_expected: bool = False) -> Space | JobFailure:
         """Measure a volume on a node, and the free space of its disk.
@@ -204,6 +213,27 @@ class ResticJobs:
         assert isinstance(outcome, Space | JobFailure)
         return outcome
 
+    async def measure_expected(self, cluster: str, nodes: Mapping[str, str]) -> dict[str, Space | JobFailure]:
+        """Measure volumes that should exist, with one job on each node. `nodes` has the ID of each volume's node."""
+        by_node = {node: [volume for volume in nodes if nodes[volume] == node] for node in nodes.values()}
+        found = await asyncio.gather(*(self._measure_together(cluster, *entry) for entry in by_node.items()))
+        return {volume: space for spaces in found for volume, space in spaces.items()}
+
+    async def _measure_together(self, cluster: str, node: str, volumes: Sequence[str]) -> dict[str, Space | JobFailure]:
+        name = self._new_name()
+        orders = [
+            Order(name, cluster, node, "", Measure(volume, is_expected=True), place=BatchPlace(number, len(volumes)))
+            for number, volume in enumerate(volumes)
+        ]
+
+        async def space_of(volume: str, outcome: Outcome) -> tuple[str, Space | JobFailure]:
+            assert isinstance(outcome, Space | JobFailure)
+            # One missing volume keeps the whole batch from starting.
+            may_be_missing = isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_VOLUME
+            return volume, await self.measure(cluster, node, volume) if may_be_missing else outcome
+
+        return dict(await asyncio.gather(*map(space_of, volumes, await self.run_batch(orders, PROBE_S))))
+
     async def listing(
         self, cluster: str, node: str, repository: str, action: ListSnapshots | ListSets, limit_s: float = PROBE_S
     ) -> Listing | JobFailure:
@@ -213,38 +243,43 @@ class ResticJobs:
         return outcome
 
     async def _look(self, cluster: str, node: str, repository: str, action: Action, limit_s: float) -> Outcome:
-        name = f"skep-look-{self._rng.getrandbits(48):012x}"
-        return await self.run(Order(name, cluster, node, repository, action), limit_s)
+        return await self.run(Order(self._new_name(), cluster, node, repository, action), limit_s)
+
+    def _new_name(self) -> str:
+        return f"skep-look-{self._rng.getrandbits(48):012x}"
 
     def is_pruning(self, repository: str) -> bool:
         return any(order.repository == repository and order.action == Prune() for order in self._passing.values())
 
-    async def _follow(self, order: Order, limit_s: float) -> JobState:
-        """Create a passing job, observe it until it has an outcome or `limit_s` is over, and return its state."""
-        state = JobState()
+    async def _follow(self, orders: Sequence[Order], limit_s: float) -> list[JobState]:
+        """Create a passing job, and observe it until each order has an outcome or `limit_s` is over."""
+        first = orders[0]
+        states = [JobState()] * len(orders)
+        gone = JobState(JobFailure(Cause.INTERRUPTED, f"job {first.name} was removed"))
         exists = False
         since_s = self._clock.monotonic_s()
-        used = self._used_by(order)
+        used = self._used_by(first)
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
-                while state.outcome is None:
+                while True:
                     try:
                         if not exists:
-                            await self.create(order)
+                            await self.create(*orders)
                             exists = True
-                        gone = JobFailure(Cause.INTERRUPTED, f"job {order.name} was removed")
-                        state = await self.observe(order) or JobState(gone)
+                        states = [state or gone for state in await self._observe(orders)]
                         # The outcome says nothing about a repository whose address has changed since the job began.
-                        if not order.candidate and used == self._used_by(order):
-                            await self._tell(order, state)
+                        if not first.candidate and used == self._used_by(first):
+                            for order, state in zip(orders, states, strict=True):
+                                await self._tell(order, state)
                     except RejectedError as error:
-                        state = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
+                        states = [JobState(JobFailure(Cause.NOT_STARTED, str(error)))] * len(orders)
                     except _RETRIED as error:
-                        state = state if state.has_started else replace(state, detail=str(error))
-                    if state.outcome is None:
-                        age_s = self._clock.monotonic_s() - since_s
-                        await self._clock.sleep(min(POLL_MAX_S, max(POLL_MIN_S, age_s / 10)))
-        return state
+                        states = [state if state.has_started else replace(state, detail=str(error)) for state in states]
+                    if all(state.outcome for state in states):
+                        break
+                    age_s = self._clock.monotonic_s() - since_s
+                    await self._clock.sleep(min(POLL_MAX_S, max(POLL_MIN_S, age_s / 10)))
+        return states
 
     async def _sweep(self, order: Order) -> None:
         """Remove the passing jobs that a crash, a former leader or a failed removal has left in the order's place.
@@ -252,7 +287,7 @@ class ResticJobs:
         One that still runs is left for a later sweep, because a killed one would leave its lock.
         """
         cluster = order.cluster
-        source = (await self._place(order)).source
+        source = (await self._site(order)).source
         labels = {HELPER_LABEL: _PASSING, CONTROLLER_LABEL: self._jobs.controller}
         if source:
             containers = await self._jobs.static.engine(cluster, source).containers(labels)
@@ -268,9 +303,9 @@ class ResticJobs:
             if not (may_run or is_followed):
                 await driver.remove()
 
-    # --- Places
+    # --- Sites
 
-    async def _place(self, order: Order) -> _Place:
+    async def _site(self, order: Order) -> _Site:
         cluster = order.cluster
         static = self._jobs.static
         if static.has(cluster):
@@ -278,22 +313,22 @@ class ResticJobs:
             seen = await static.snapshot(cluster) if seen.kind is ClusterKind.UNKNOWN else seen
             if seen.kind is ClusterKind.ENGINE:
                 engine = _engine_of(order, seen.engines)
-                return _Place(engine.id, engine.source)
+                return _Site(engine.id, engine.source)
             if seen.kind is ClusterKind.CLASSIC:
                 raise RejectedError(f"cluster {cluster} is a classic Swarm. Backups need Swarm mode or plain Engines")
         state = await self._jobs.clusters.state(cluster)
         if not state.id:
             raise NotReadyError(f"cluster {cluster} is not formed yet")
-        return _Place(state.id)
+        return _Site(state.id)
 
-    def _drivers(self, order: Order, place: _Place) -> dict[str, JobDriver]:
+    def _drivers(self, order: Order, site: _Site) -> dict[str, JobDriver]:
         """The drivers of an order's jobs, by name. There is one, except for a measurement in a Swarm.
 
         A Swarm cannot be asked whether a node has a volume. If it has none, a second job measures its disk.
         """
         may_lack_volume = isinstance(order.action, Measure) and not order.action.is_expected
-        more = [order.name + DISK] if may_lack_volume and not place.source else []
-        return {name: self._jobs.named(order.cluster, name, place.source) for name in (order.name, *more)}
+        more = [order.name + DISK] if may_lack_volume and not site.source else []
+        return {name: self._jobs.named(order.cluster, name, site.source) for name in (order.name, *more)}
 
     # --- Requests
 
@@ -310,71 +345,63 @@ class ResticJobs:
         return order.candidate or self.repositories.get(order.repository)
 
     async def _on_engine(self, inputs: JobInputs, source: str) -> Job:
-        order = inputs.order
+        order = inputs.first
         repository = inputs.repository
         if repository and not repository.files:
             raise RejectedError(f"a plain Engine has no secrets: add `files` to [repositories.{repository.name}]")
-        if read := read_volume(order.action):
+        if read := _read_volumes(inputs.orders):
             volumes = await self._jobs.static.engine(order.cluster, source).volumes({})
-            inputs = replace(inputs, has_volume=any(volume.name == read[0] for volume in volumes))
+            inputs = replace(inputs, missing=read - {volume.name for volume in volumes})
         return Job(order.cluster, container_body(inputs), (source,))
 
     async def _on_swarm(self, inputs: JobInputs, name: str) -> Job:
-        cluster = inputs.order.cluster
+        cluster = inputs.first.cluster
         repository = inputs.repository
         async with self._jobs.manager(cluster) as manager:
             secrets, networks = await access_of(manager, repository) if repository else ({}, {})
             if repository and (fault := access_fault(repository, cluster, secrets, networks)):
                 raise RejectedError(fault)
             network = networks[repository.network] if repository and repository.network else ""
-            is_urgent = _may_be_in_outage(inputs.order.action)
+            is_urgent = any(_may_be_in_outage(order.action) for order in inputs.orders)
             inputs = replace(inputs, image=await self._image.reference(cluster, manager, is_urgent=is_urgent))
         return Job(cluster, service_body(inputs, name, secrets, network))
 
     # --- Observations
 
-    async def _state(self, order: Order, place: _Place, driver: JobDriver, parts: Sequence[JobPart]) -> JobState:
-        """Work out a job's state from its task or container, and from its log."""
-        if not parts:
-            return JobState()
-        part = parts[0]
-        repository = self._used_by(order)
-        if part.end is None:
-            if part.has_started:
-                return await self._running(order, driver, part)
-            closed = await self._jobs.closed_node(order.cluster, order.node) if part.detail and order.node else None
-            return JobState(closed, detail=part.detail)
-        has_succeeded = part.end.state is RunState.SUCCEEDED
-        action = order.action
-        log: Sequence[LogLine] = ()
-        needs_log = restic_output.has_result(action) if has_succeeded else part.end.exit_code is not None
-        if needs_log:
-            if part.task and (part.node is None or part.node.state == "down"):  # only its node has the log
-                failure = JobFailure(Cause.NODE_DOWN, f"node {part.node_name} is down")
-                return JobState(failure, may_run=False, has_started=True)
-            with suppress(NotFoundError, RejectedError):
-                log = await driver.output(part, restic_output.lines_needed(action, part.end))
-        if has_succeeded or restic_output.lacks_only_deleted_files(action, part.end, log):
-            outcome = restic_output.result(order, repository, place.origin, part.node_name, log)
-        else:
-            outcome = restic_output.failure(order, repository, part.node_name, part.end, log)
-        id = restic_output.repository_id(log)
-        backups_s = restic_output.backups_s(order, outcome, log)
-        sets = restic_output.sets_beside(outcome, log)
-        return JobState(outcome, part.may_run, part.has_started, repository_id=id, backups_s=backups_s, sets=sets)
+    async def _observe(self, orders: Sequence[Order]) -> Sequence[JobState | None]:
+        """The state of each of these orders of one job."""
+        site = await self._site(orders[0])
+        states: Sequence[JobState] = ()
+        for driver in self._drivers(orders[0], site).values():
+            if (parts := await driver.observe()) is None:
+                return [None] * len(orders)
+            if not parts:
+                return [JobState()] * len(orders)
+            states = await self._states(orders, JobReading(driver, parts[0], site.origin))
+            # The second job of a measurement counts only if the first has found no volume.
+            if not _has_failed_with(states[0], Cause.NO_VOLUME):
+                break
+        return states
 
-    async def _running(self, order: Order, driver: JobDriver, part: JobPart) -> JobState:
-        """The progress of a running job. Its log is read at most once in PROGRESS_S."""
+    async def _states(self, orders: Sequence[Order], reading: JobReading) -> Sequence[JobState]:
+        first = orders[0]
+        part = reading.part
+        if part.end:
+            return [await reading.after_end(order, self._used_by(order), part.end) for order in orders]
+        if part.has_started:
+            log = await self._recent_log(first, reading)
+            return [await reading.while_running(order, self._used_by(order), log) for order in orders]
+        closed = await self._jobs.closed_node(first.cluster, first.node) if part.detail and first.node else None
+        return [JobState(closed, detail=part.detail)] * len(orders)
+
+    async def _recent_log(self, order: Order, reading: JobReading) -> Sequence[LogLine]:
+        """The end of a running job's log, which is read at most once in PROGRESS_S."""
         now_s = self._clock.monotonic_s()
-        read_s, state = self._progress.setdefault(order.name, (now_s, JobState(has_started=True)))
+        read_s, log = self._progress.setdefault(order.name, (now_s, ()))
         if now_s - read_s >= PROGRESS_S:
-            with suppress(*_RETRIED, NotFoundError, RejectedError):
-                log = await driver.output(part, restic_output.TAIL)
-                if restic_output.is_stuck_check(order.action, log):  # its retries bury any earlier damage
-                    log = await driver.output(part, None)
-                state = restic_output.progress(order, self._used_by(order), part.node_name, log)
-            self._progress[order.name] = self._clock.monotonic_s(), state
-        return state
+            log = await reading.recent_log(order) or log
+            self._progress[order.name] = self._clock.monotonic_s(), log
+        return log
 
 
 async def access_of(manager: Engine, repository: Repository) -> tuple[Mapping[str, str], Mapping[str, str]]:
@@ -389,13 +416,19 @@ def _may_be_in_outage(action: Action) -> bool:
     return action.read_all if isinstance(action, Restore) else isinstance(action, CopyVolume)
 
 
-def _stored_labels(order: Order, place: _Place) -> dict[str, str]:
+def _read_volumes(orders: Sequence[Order]) -> set[str]:
+    return {volume for volume, _ in filter(None, map(read_volume, orders))}
+
+
+def _stored_labels(orders: Sequence[Order], site: _Site) -> dict[str, str]:
     """The labels of a stored job. By these, `marks.py` knows a job that the store has lost."""
+    order = orders[0]
     if order.owner:
         return {HELPER_LABEL: _STORED, OWNER_LABEL: order.owner}
     writes = isinstance(order.action, Restore | CopyVolume)
-    target = {TARGET_LABEL: "" if place.source else order.node} if writes else {}
-    return {HELPER_LABEL: _STORED, VOLUME_LABEL: order.lane, **target}
+    target = {TARGET_LABEL: "" if site.source else order.node} if writes else {}
+    volumes = ",".join(dict.fromkeys(order.lane for order in orders))
+    return {HELPER_LABEL: _STORED, VOLUME_LABEL: volumes, **target}
 
 
 def _must_take_turns(one: Order, other: Order) -> bool:

@@ -116,13 +116,14 @@ class StackVolumes:
 
     async def _measure(self, cluster: str, items: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
         """Measure each volume on its target, or in a backup on its present node."""
-
-        async def measure(item: TransferItem) -> tuple[str, Space | JobFailure]:
-            node_id = item.target_id or item.home_id
-            is_at_home = node_id == item.home_id and not item.is_new
-            return item.volume, await self._jobs.measure(cluster, node_id, item.volume, is_expected=is_at_home)
-
-        return dict(await asyncio.gather(*map(measure, items)))
+        at_home = (item for item in items if item.target_id in ("", item.home_id) and not item.is_new)
+        expected = {item.volume: item.home_id for item in at_home}
+        others = {item.volume: item.target_id for item in items if item.volume not in expected}
+        spaces, other_spaces = await asyncio.gather(
+            self._jobs.measure_expected(cluster, expected),
+            asyncio.gather(*(self._jobs.measure(cluster, node_id, volume) for volume, node_id in others.items())),
+        )
+        return spaces | dict(zip(others, other_spaces, strict=True))
 
     # --- Reservations
 
@@ -168,7 +169,7 @@ class StackVolumes:
         await self._change(cluster, stack, id, lambda now: replace(now, is_loaded=True) if now.may_load else now)
 
     async def dumped(self, cluster: str, stack: str, id: str) -> None:
-        """Note that ALL dumps of the backup are written, so that its files may follow."""
+        """Note that ALL dumps are written or loaded to scratch volumes, so that the transfer may freeze or stop."""
         now_s = self._clock.wall_s()
         await self._change(cluster, stack, id, lambda now: replace(now, awaits_dumps=False, dumped_s=now_s))
 

@@ -3,11 +3,12 @@
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 
-from skep.controller.node_facts.mounts import RealMounts
+from skep.controller.node_facts.mounts import RealMounts, no_container
 from skep.model.errors import StopDeletesDataError
 from skep.model.transfers import StoredTransfer, TransferStep
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.steps import StopCheck
+from skep.planner.volumes.live_containers import LiveContainer
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,17 +24,24 @@ class StopChecks:
     async def plan(self, stored: StoredTransfer, observed: TransferObservation) -> tuple[StoredTransfer, list[str]]:
         """Look at the services' real mounts for a plan. Returns the transfer with its warning, and the plan's notes.
 
-        Raises StopDeletesDataError. Without a stop, the snapshot only lacks such files.
+        Raises StopDeletesDataError. Without a stop, the snapshot only lacks such files, and no layer is at risk.
         """
         transfer = stored.transfer
-        report = await self.mounts.for_request(transfer.cluster, _services(stored, observed))
-        if TransferStep.STOP not in stored.steps:
+        will_stop = TransferStep.STOP in stored.steps
+        searched = self._needs_search if will_stop else no_container
+        report = await self.mounts.for_request(transfer.cluster, _services(stored, observed), searched=searched)
+        if not will_stop:
             hidden = (files for files in report.files if files.covered in transfer.volumes)
             missed = [f"the snapshot lacks {files.place}" for files in hidden]
             return replace(stored, transfer=replace(transfer, warning="; ".join(missed))), [*missed, *report.notes]
         if report.refusals:
             raise StopDeletesDataError("\n".join(report.refusals))
         return stored, report.notes
+
+    def _needs_search(self, container: LiveContainer) -> bool:
+        """Whether a plan searches a layer. It trusts a fresh search that found nothing, as `prepare` looks again."""
+        mounts = self.mounts
+        return mounts.has_database(container) or (mounts.at_risk(container) and mounts.is_stale(container))
 
     async def prepare(self, stored: StoredTransfer, observed: TransferObservation) -> StopCheck:
         """Look at the mounts right before the stop, since the plan may be hours old. If all is well, save the logs.

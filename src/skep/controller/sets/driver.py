@@ -10,6 +10,7 @@ that their names are taken. `sweeps.py` removes what such a request creates afte
 
 import asyncio
 import math
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -184,9 +185,15 @@ class StackTransferDriver:
                 return StackTransferFacts()  # `_clean_after_end` follows
             return await self._clean(stored, work)
         jobs: dict[int, JobState | None] = {}
-        for step in stored.running:
-            refusal = work.refused.get(job_name(stored, step))
-            jobs[step.number] = refusal or await self._observe_job(stored, step)
+        for name, batch in _by_job(stored).items():
+            numbers = [step.number for step in batch]
+            if refusal := work.refused.get(name):
+                jobs |= dict.fromkeys(numbers, refusal)
+            elif batch[0].kind in RESTIC_STEPS:
+                states = await self._restic_jobs.watch(*(self._restic_order(stored, step) for step in batch))
+                jobs |= zip(numbers, states, strict=True)
+            else:
+                jobs[batch[0].number] = await self._observe_job(stored, batch[0])
         work.note_bytes(jobs[step.number] for step in stored.running if step.kind in RESTIC_STEPS)
         is_stack_removed = await self._planner.document(transfer.stack) is None
         facts = StackTransferFacts(jobs=jobs, is_stack_removed=is_stack_removed)
@@ -196,15 +203,13 @@ class StackTransferDriver:
         return replace(facts, observed=await self._planner.observe(stack))
 
     async def _observe_job(self, stored: StoredStackTransfer, step: StoredStep) -> JobState | None:
-        """The state of a step's job. None if the job does not exist, or if this kind of step has none."""
+        """The state of a step that runs no restic. None if its job does not exist, or if it has none."""
         if step.kind is StackStep.BUILDS:
             return self._follow_builds(stored)
         if step.kind is StackStep.FINISH:
             return JobState(await self._app_jobs.finish(app_order(stored, step)))
         if step.kind in APP_STEPS:
             return await self._app_jobs.observe(app_order(stored, step))
-        if step.kind in RESTIC_STEPS:
-            return await self._restic_jobs.watch(self._restic_order(stored, step))
         return None
 
     def _restic_order(self, stored: StoredStackTransfer, step: StoredStep) -> Order:
@@ -286,15 +291,16 @@ class StackTransferDriver:
 
         Then retire the finished jobs that hold a dump, so that their containers are gone before the clean-up.
         """
-        for step in stored.running:
+        for name, batch in _by_job(stored).items():
+            step = batch[0]
             if facts.jobs.get(step.number) is not None:
                 continue
-            with work.creating(job_name(stored, step)):
+            with work.creating(name):
                 if step.kind in APP_STEPS:
                     await self._app_jobs.create(app_order(stored, step))
                 elif step.kind in RESTIC_STEPS:
-                    await self._restic_jobs.create(self._restic_order(stored, step))
-                elif step.kind is StackStep.VOLUMES:
+                    await self._restic_jobs.create(*(self._restic_order(stored, step) for step in batch))
+                elif step.kind in (StackStep.PREPARE, StackStep.VOLUMES):
                     await self._drive_volume_transfer(stored, step, work)
         for step in stored.steps:
             if step.kind in (StackStep.DUMP, StackStep.SAVE) and step.state == "done":
@@ -321,7 +327,7 @@ class StackTransferDriver:
         except RefusedError as error:
             work.refused[job_name(stored, step)] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
             return
-        if volume_transfer.awaits_dumps and steps.is_dumped(stored):
+        if volume_transfer.awaits_dumps and steps.are_dumps_done(stored):
             await self._volume_transfers.dumped(cluster, stack, stored.owner)
         if volume_transfer.may_load and steps.is_loaded(stored):
             await self._volume_transfers.loaded(cluster, stack, stored.owner)
@@ -381,6 +387,14 @@ class StackTransferDriver:
                 await self._records.change_transfer(stored.transfer, partial(steps.cleaned, leftovers=leftovers))
                 if steps.may_still_dump(stored):
                     self._cluster_volumes.clusters.announce(transfer.cluster)  # wake the deploy that waits for this
+
+
+def _by_job(stored: StoredStackTransfer) -> dict[str, list[StoredStep]]:
+    """The running steps, by the names of their jobs. Only those of a batch share one."""
+    batches = defaultdict(list)
+    for step in stored.running:
+        batches[job_name(stored, step)].append(step)
+    return batches
 
 
 def _task_key(stored: StoredStackTransfer) -> str:

@@ -338,9 +338,8 @@ class StackTransferPlanner:
         last_good = self.records.of(request.stack).last_good
         if dumps_only.were_quick(files, last_good, plan.view.repository):
             return ""
-        jobs = (self.jobs.measure(cluster, item.home_id, item.volume, is_expected=True) for item in files.values())
-        measured = zip(files, await asyncio.gather(*jobs), strict=True)
-        sizes = {volume: space.size_bytes for volume, space in measured if isinstance(space, Space)}
+        measured = await self.jobs.measure_expected(cluster, {volume: item.home_id for volume, item in files.items()})
+        sizes = {volume: space.size_bytes for volume, space in measured.items() if isinstance(space, Space)}
         return dumps_only.why_slow(dumps_only.copy_duration_s(sizes, last_good, plan.view.repository))
 
     async def _offered_sets(
@@ -407,7 +406,8 @@ class StackTransferPlanner:
         volumes_plan = await self.volumes.plan(volumes_request)
         if is_rebuild:
             plans.require_missing(volumes_plan.items)
-        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup)
+        overlaps = not is_rebuild and plans.may_prepare_beside_loads(volumes_plan.items, backup)
+        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup, overlaps=overlaps)
 
         shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
         space_notes += waived(shortages, stored.transfer, ignore_space=request.ignore_space)

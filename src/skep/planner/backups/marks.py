@@ -205,13 +205,14 @@ def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
     return document if document.damage else replace(document, damage=damage, dependants=())
 
 
-def job_of(labels: Mapping[str, str], engine: str = "") -> StoredJob:
-    """Rebuild the record of a transfer's job from the labels of its service, or of its container on a plain `engine`.
+def jobs_of(labels: Mapping[str, str], engine: str = "") -> list[StoredJob]:
+    """Rebuild the records of a transfer's job from the labels of its service, or of its container on a plain `engine`.
 
-    The labels only tell whether the job writes its volume, so its step is either RESTORE or BACKUP.
+    The labels only tell whether the job writes its volumes, so its step is either RESTORE or BACKUP.
     """
     step = TransferStep.RESTORE if TARGET_LABEL in labels else TransferStep.BACKUP
-    return StoredJob(labels[RUN_LABEL], step, labels[VOLUME_LABEL], engine or labels.get(TARGET_LABEL, ""))
+    node = engine or labels.get(TARGET_LABEL, "")
+    return [StoredJob(labels[RUN_LABEL], step, volume, node) for volume in labels[VOLUME_LABEL].split(",")]
 
 
 def with_orphan(document: StoredTransfers, job: StoredJob, now_s: float, *, on_swarm: bool) -> StoredTransfers:

@@ -57,7 +57,7 @@ class TransferObservation:
     unconstrained: the services that lack the pin's constraint, so that Swarm may start them on any node.
     placement_fault: why the services could no longer follow their volumes to the target.
     dependants: the workloads that a stack's transfer stops because of `depends_on`. They are among the users.
-    targets_lack_volumes: the targets' engines say that they have none of the volumes.
+    absent: the volumes that were new to their targets in the plan, if these nodes' engines still say so.
     killed: the services with a container that was seen to end by SIGKILL.
     """
 
@@ -70,7 +70,7 @@ class TransferObservation:
     unconstrained: Sequence[str] = ()
     placement_fault: str = ""
     dependants: tuple[Dependant, ...] = ()
-    targets_lack_volumes: bool = False
+    absent: Collection[str] = ()
     killed: Collection[str] = ()
 
 

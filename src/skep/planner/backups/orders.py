@@ -1,4 +1,4 @@
-"""Describes the restic job of each step of a transfer: its name, node and action. `steps.py` decides when it runs."""
+"""Describes restic's work for each step and volume of a transfer. `batches.py` puts that work into jobs."""
 
 import hashlib
 from dataclasses import replace
@@ -9,6 +9,7 @@ from skep.model.backup_sets import SetName
 from skep.model.freezes import staged_name
 from skep.model.restic import Order, SnapshotKind
 from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
+from skep.planner.backups.restic_batches import snapshot_saved_by
 
 BACKUPS = frozenset(
     {
@@ -26,7 +27,9 @@ RESTORES = frozenset({TransferStep.FIRST_RESTORE, TransferStep.RESTORE, Transfer
 EXCLUSIVE = frozenset({TransferStep.INIT, TransferStep.KEEP, TransferStep.CONFIRM, TransferStep.TIDY})
 """The steps that must have the repository to themselves."""
 ON_REPOSITORY = EXCLUSIVE | {TransferStep.LOCK}
-"""The steps whose jobs mount no volume of the transfer. They run one at a time, and any node can run them."""
+"""The steps whose jobs mount no volume of the transfer. Any node can run them."""
+READ_BACKS = {TransferStep.FIRST_READ_BACK: TransferStep.FIRST_SAVE, TransferStep.READ_BACK: TransferStep.SAVE}
+"""The steps that read a snapshot back, each with the step that has taken it."""
 
 
 def owner_of(stored: StoredTransfer) -> str:
@@ -36,13 +39,10 @@ def owner_of(stored: StoredTransfer) -> str:
     return hashlib.sha256(repr(identity).encode()).hexdigest()[:10]
 
 
-def new_job(stored: StoredTransfer, item: TransferItem, serial: int) -> StoredJob:
-    """The job of the present step for one volume. The transfer's identity and `serial` make its name unique."""
-    transfer = stored.transfer
-    step = transfer.step
-    name = f"skep-{transfer.kind}-{owner_of(stored)}-{serial}"
-    node = _job_node(stored, item)
-    return StoredJob(name, step, item.volume, node, _job_snapshot(step, item), parent=_job_parent(step, item))
+def unnamed_job(stored: StoredTransfer, step: TransferStep, item: TransferItem) -> StoredJob:
+    """The work of a step for one volume, before it is given to a job."""
+    node = _job_node(stored, step, item)
+    return StoredJob("", step, item.volume, node, _job_snapshot(step, item), parent=_job_parent(step, item))
 
 
 def _job_parent(step: TransferStep, item: TransferItem) -> str:
@@ -60,12 +60,12 @@ def _job_snapshot(step: TransferStep, item: TransferItem) -> str:
     return item.saved if uses_saved_data else item.snapshot
 
 
-def _job_node(stored: StoredTransfer, item: TransferItem) -> str:
-    """The ID of the node that runs the present step for this volume, or "" for any node."""
+def _job_node(stored: StoredTransfer, step: TransferStep, item: TransferItem) -> str:
+    """The ID of the node that runs a step for this volume, or "" for any node."""
     transfer = stored.transfer
-    if stored.is_anywhere and transfer.step in ON_REPOSITORY:
+    if stored.is_anywhere and step in ON_REPOSITORY:
         return ""
-    is_on_target = transfer.step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
+    is_on_target = step in (*RESTORES, *SAVING, TransferStep.MEASURE) or transfer.kind is TransferKind.RESTORE
     if is_on_target and not transfer.is_of_old_copy:
         return stored.target_of(item)[0]
     return transfer.source_id or item.home_id
@@ -82,17 +82,38 @@ def saves_draft(stored: StoredTransfer) -> bool:
     return TransferStep.KEEP in stored.steps
 
 
+def repository_of(stored: StoredTransfer, job: StoredJob) -> str:
+    """The repository that a job uses. A restore may read another one than that in which it saves the current data."""
+    reads_wanted_snapshot = job.step in (TransferStep.READ, TransferStep.RESTORE)
+    other = stored.item_of(job.volume).repository if reads_wanted_snapshot else ""
+    return other or stored.transfer.repository
+
+
 def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
-    """The order of one of the transfer's jobs. It never changes."""
-    transfer = stored.transfer
+    """The order for one of the transfer's stored jobs."""
     item = stored.item_of(job.volume)
+    action: restic.Action
     if job.step is TransferStep.RESTORE and item.scratch:  # a dump was loaded on the node, so no repository is needed
-        copy = restic.CopyVolume(job.volume, item.scratch, dict(item.labels))
-        return Order(job.name, transfer.cluster, job.node, "", copy, lane=job.volume)
-    repository = transfer.repository
-    if job.step in (TransferStep.READ, TransferStep.RESTORE) and item.repository:
-        repository = item.repository
-    return Order(job.name, transfer.cluster, job.node, repository, _restic_action(stored, job, item), lane=job.volume)
+        repository = ""
+        action = restic.CopyVolume(job.volume, item.scratch, dict(item.labels))
+    else:
+        repository = repository_of(stored, job)
+        action = _restic_action(stored, job, item)
+    return Order(job.name, stored.transfer.cluster, job.node, repository, action, lane=job.volume, place=job.place)
+
+
+def _read_back(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Read:
+    """The read of saved data, whose snapshot the same batch may have yet to take. It skips what was read before.
+
+    For the first draft, that is the wanted snapshot. Most uploads, for example, are the same in both.
+    """
+    taking = (job.name, READ_BACKS[job.step], job.volume)
+    place = next((other.place for other in stored.jobs if (other.name, other.step, other.volume) == taking), None)
+    snapshot = snapshot_saved_by(place) if place else job.snapshot or _job_snapshot(job.step, item)
+    if job.step is TransferStep.READ_BACK:
+        return restic.Read(snapshot, base=item.first_saved)
+    is_comparable = not (item.is_dump or item.source) and item.repository in ("", stored.transfer.repository)
+    return restic.Read(snapshot, base=item.snapshot if is_comparable else "")
 
 
 def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Action:
@@ -106,7 +127,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         action = replace(action, image=item.image, twin=item.twin)
         action = replace(action, staged=staged_name(owner_of(stored), volume), parent=job.snapshot, ignores_ctime=True)
     elif step is TransferStep.FIRST_SAVE:
-        action = restic.Backup(volume)
+        action = restic.Backup(volume, ignores_ctime=True)
     elif step in BACKUPS:
         read_all = step is not TransferStep.FIRST_BACKUP and not job.parent
         action = restic.Backup(volume, read_all=read_all, part_of=set_of(stored))
@@ -121,8 +142,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         source = other if other and step is TransferStep.RESTORE else volume
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
-    elif step in (TransferStep.READ, TransferStep.FIRST_READ_BACK, TransferStep.READ_BACK):
-        action = restic.Read(job.snapshot, base=item.first_saved if step is TransferStep.READ_BACK else "")
+    elif step is TransferStep.READ or step in READ_BACKS:
+        action = _read_back(stored, job, item) if step in READ_BACKS else restic.Read(job.snapshot)
     elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
     elif step is TransferStep.CONFIRM:
@@ -131,7 +152,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     elif step is TransferStep.INIT:
         action = restic.Init()
     elif step is TransferStep.MEASURE:
-        action = restic.Measure(volume)
+        action = restic.Measure(volume, is_expected=job.place is not None)
     elif step is TransferStep.LOCK:
         action = restic.Lock()
     else:

@@ -25,6 +25,7 @@ from skep.model.restic import Cause, Done, JobFailure, JobState, Order, Outcome,
 from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
+from skep.planner.backups.restic_batches import INCOMPLETE_CODE
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
 
@@ -43,7 +44,6 @@ OPENINGS_MAX = 5
 restic itself would go on for 15 minutes.
 """
 
-_INCOMPLETE_CODE = 3
 _CODES = {
     10: Cause.NO_REPOSITORY,
     11: Cause.LOCKED,
@@ -160,7 +160,7 @@ def lacks_only_deleted_files(action: restic.Action, end: Verdict, log: Sequence[
 
 
 def _is_incomplete(action: restic.Action, end: Verdict) -> bool:
-    return isinstance(action, restic.Backup) and end.exit_code == _INCOMPLETE_CODE
+    return isinstance(action, restic.Backup) and end.exit_code == INCOMPLETE_CODE
 
 
 def _is_listing(action: restic.Action) -> bool:
@@ -225,7 +225,7 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     errors = list(_errors(log[-TAIL:]))
     damage = _damage(log)
     refusals = _refusals(log)
-    codes = {**_CODES, _INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
+    codes = {**_CODES, INCOMPLETE_CODE: Cause.INCOMPLETE} if isinstance(order.action, restic.Backup) else _CODES
     cause_in_log = Cause.DAMAGED if damage else _cause_by_wording(errors)
     if refusals and not damage:
         cause_in_log = Cause.READ_FAILED

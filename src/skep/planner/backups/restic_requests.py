@@ -1,10 +1,11 @@
-"""Turns an order into the service or container that runs restic. `restic_output.py` reads what it prints.
+"""Turns orders into the service or container that runs restic. `restic_output.py` reads what it prints.
 
 In the repository, a snapshot's host is its cluster's name, and its path is `/volumes/NAME`. So restic finds the parent
 of a first pass by itself, and a restore of `/volumes` includes the owner and mode of the volume's top folder.
 """
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import assert_never
@@ -14,7 +15,8 @@ from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
-from skep.planner.backups.restic_changes import CHANGES_FOLDER, READ_CHANGES
+from skep.planner.backups.restic_batches import BATCH_SCRIPT, BatchEntry, batch_arguments
+from skep.planner.backups.restic_changes import CHANGES_FOLDER, READ_CHANGES, SPACE_DIVISOR
 from skep.planner.backups.restic_tags import (
     BUILDS,
     DUMPS,
@@ -50,6 +52,7 @@ _LOCAL = "/repository"
 _SOURCE = "/source"
 _EMPTY_CACHE = "/tmp/cache"
 _OUTPUT = "/dev/shm/output"  # in memory, since the disk may be full
+_CHILD = "/dev/shm/child.$$"  # the process ID of the program that the script waits for
 
 _FILE_VARIABLES = ("_FILE", "_CACERT", "_CLIENT_CERT", "_CREDENTIALS")
 """Endings of the variables that name a file. Any other variable gets its secret's content."""
@@ -60,19 +63,22 @@ _LOG: Mapping[str, Json] = {"max-size": "64m", "max-file": "2"}
 """The options of the job's log. Its result is read from there, so it never uses the engine's default driver."""
 
 SCRIPT = f"""
-trap 'kill $! 2>/dev/null; wait; exit 130' TERM INT
+trap 'kill $! 2>/dev/null; wait $!; exit 130' TERM INT
 for name in $SKEP_SECRETS; do export "$name=$(cat "{_SECRETS}/$name")"; done
-call() {{ restic --json ${{SKEP_SSH:+"--option=sftp.args=-oBatchMode=yes $SKEP_SSH"}} "$@" & wait $!; }}
+await() {{ "$@" & echo $! >{_CHILD}; wait $!; }}
+call() {{ await restic --json ${{SKEP_SSH:+"--option=sftp.args=-oBatchMode=yes $SKEP_SSH"}} "$@"; }}
 locking() {{
     call "$@"; code=$?
     [ $code = 11 ] || return $code
-    call unlock >&2; call --retry-lock 1m "$@"
+    call unlock >&2; call unlock >&2; call --retry-lock 1m "$@"
 }}
 report() {{
-    (while sleep 1; do
-        bytes=$(sed -n 's/^wchar: //p' "/proc/$(pidof "$1")/io" 2>/dev/null)
+    while sleep 1 >/dev/null && kill -0 $$; do
+        bytes=$(sed -n 's/^wchar: //p' "/proc/$(cat {_CHILD})/io")
         echo '{{"message_type":"status","bytes_done":'$((${{bytes:-0}} >> 20 << 20))'}}'
-    done &)
+    done 2>/dev/null &
+    reporter=$!
+    trap 'kill -9 $reporter' EXIT
 }}
 identify() {{
     saved=$(sed -n 's/.*"snapshot_id":"\\([0-9a-f]*\\)".*/\\1/p' {_OUTPUT} 2>/dev/null)
@@ -96,22 +102,24 @@ backup)
     done;;
 seal) shift; mkdir -p "${{1%/*}}" && printf '%s\\n' "$@" | sed -n 's/^--tag=//p' >"$1" || exit; set -- backup "$@";;
 copy-volume)
-    [ -d {_SOURCE} ] || exit {NO_VOLUME_CODE}
-    [ -n "$(ls -A {_SOURCE})" ] || {{ echo 'its source is empty' >&2; exit 1; }}
-    report cp
-    find "$2" -mindepth 1 -maxdepth 1 -exec rm -rf {{}} + && cp -a {_SOURCE}/. "$2" && sync -f "$2" & wait $!; exit;;
+    [ -d "$SKEP_ROOT{_SOURCE}" ] || exit {NO_VOLUME_CODE}
+    [ -n "$(ls -A "$SKEP_ROOT{_SOURCE}")" ] || {{ echo 'its source is empty' >&2; exit 1; }}
+    report
+    await find "$2" -mindepth 1 -maxdepth 1 -exec rm -rf {{}} + || exit
+    await cp -a "$SKEP_ROOT{_SOURCE}/." "$2" && await sync -f "$2"; exit;;
 read)
-    export RESTIC_CACHE_DIR={_EMPTY_CACHE}
-    report restic
+    export RESTIC_CACHE_DIR="$SKEP_ROOT{_EMPTY_CACHE}"
+    report
     if [ -n "$3" ]; then
         read_changes "$2" "$3"; code=$?
-        rm -rf {CHANGES_FOLDER}
+        rm -rf "{CHANGES_FOLDER}"
         [ $code != 0 ] || exit 0
     fi
     call stats --no-lock --mode=raw-data "$2" && call dump --no-lock "$2" / >/dev/null; exit;;
 restore)
-    if [ -n "$(find {VOLUMES} -type f -links +1 2>/dev/null | head -n 1)" ]; then
-        locking "$@" --dry-run --overwrite=never --quiet && find {VOLUMES} -type f -links +1 -exec rm -f {{}} + || exit
+    if [ -n "$(find "$SKEP_ROOT{VOLUMES}" -type f -links +1 2>/dev/null | head -n 1)" ]; then
+        locking "$@" --dry-run --overwrite=never --quiet || exit
+        find "$SKEP_ROOT{VOLUMES}" -type f -links +1 -exec rm -f {{}} + || exit
     fi;;
 esac
 if [ -n "$SKEP_LIST" ]; then locking "$@" >{_OUTPUT} && call snapshots --no-lock "$SKEP_LIST"
@@ -120,11 +128,13 @@ code=$?
 [ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
 exit $code
 """
-"""The entrypoint of every job, for busybox's shell. Users' text reaches it only as arguments and variables.
+"""The script that carries out one order, for busybox's shell. Users' text reaches it only as arguments and variables.
 
 Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume`, `read` or `idle`. If the
 repository is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and
 SKEP_IDENTIFY print the repository's ID. It checks for a full disk itself, because restic cannot log its error on one.
+
+`unlock` runs twice, because it spares a lock whose process ID one of its own threads happens to have.
 
 Each run of restic spends half a second on the key. restic names its cache after the repository's ID, so a job that has
 saved a snapshot takes the ID from the folder in which that is cached. Any other job asks restic.
@@ -142,18 +152,24 @@ rounded down to a MiB, or else the network requests of a stuck job would count a
 
 @dataclass(frozen=True, slots=True)
 class JobInputs:
-    """The inputs from which the job of an order is built. `repository` is None for a measurement or a local copy.
+    """The inputs from which a job is built. `repository` is None if it only measures or copies locally.
 
+    orders: a single one, or those of a batch.
     origin: the ID of the Swarm or plain Engine.
-    has_volume: false if the order's volume is not to be mounted, because it is missing.
+    missing: the volumes that are not to be mounted for reading, because they do not exist.
     """
 
-    order: Order
+    orders: Sequence[Order]
     repository: Repository | None
     image: str
     origin: str
     labels: Mapping[str, str]
-    has_volume: bool = True
+    missing: Collection[str] = ()
+
+    @property
+    def first(self) -> Order:
+        """The order that gives the job its cluster, node and lane."""
+        return self.orders[0]
 
 
 def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
@@ -163,7 +179,7 @@ def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], ne
         {"SecretID": secret_ids[source], "SecretName": source, "File": _secret_file(variable)}
         for variable, source in secrets.items()
     ]
-    node = f"node.id=={inputs.order.node}" if inputs.order.node else "node.platform.os!=windows"
+    node = f"node.id=={inputs.first.node}" if inputs.first.node else "node.platform.os!=windows"
     container = {**_container(inputs, secrets, "Command", "Args"), "Mounts": _mounts(inputs), "Secrets": references}
     return {
         "Name": name,
@@ -198,16 +214,42 @@ def _secret_file(variable: str) -> Json:
 
 def _container(inputs: JobInputs, secrets: Mapping[str, str], entrypoint: str, arguments: str) -> JsonObject:
     """The fields that a service and a container share. `entrypoint` and `arguments` are the two keys that differ."""
+    variables = _repository_variables(inputs.repository, secrets) if inputs.repository else {}
+    if inputs.first.place:
+        command = ["sh", "-c", BATCH_SCRIPT, "batch", SCRIPT]
+        words: Sequence[str] = batch_arguments(_batch_entries(inputs))
+    else:
+        command = ["sh", "-c", SCRIPT, "restic"]
+        words = _arguments(inputs.first, inputs.origin)
+        variables |= _order_variables(inputs.first)
     return {
         "Image": inputs.image,
         "Labels": inputs.labels,
         "Hostname": _hostname(inputs),
         "User": "0:0",
-        entrypoint: ["sh", "-c", SCRIPT, "restic"],
-        arguments: _arguments(inputs),
-        "Env": [f"{name}={literal(value)}" for name, value in _variables(inputs, secrets).items()],
+        entrypoint: command,
+        arguments: words,
+        "Env": [f"{name}={literal(value)}" for name, value in variables.items()],
         "Healthcheck": {"Test": ["NONE"]},
     }
+
+
+def _batch_entries(inputs: JobInputs) -> Iterator[BatchEntry]:
+    """The orders of a batch, for its script. The reads of one stage take at most half of the free space together."""
+    stage_sizes = Counter(order.place.stage for order in inputs.orders if order.place)
+    for order in inputs.orders:
+        assert order.place is not None
+        divisor = max(SPACE_DIVISOR, 2 * stage_sizes[order.place.stage])
+        variables = {**_order_variables(order), "SKEP_SPACE_DIVISOR": str(divisor)}
+        yield BatchEntry(order.place, variables, _arguments(order, inputs.origin))
+
+
+def _root(order: Order) -> str:
+    """The folder below which an order writes. In a batch, each has its own.
+
+    A restore deletes everything in its `/volumes` that its snapshot lacks. It would thus empty a second volume there.
+    """
+    return f"/orders/{order.place.number}" if order.place else ""
 
 
 def _hostname(inputs: JobInputs) -> str:
@@ -217,27 +259,32 @@ def _hostname(inputs: JobInputs) -> str:
     has this host's name, and its process is not in this container. So a job can remove the lock that a killed job of
     its lane has left, and never the lock of a job that still runs.
     """
-    order = inputs.order
+    order = inputs.first
     lane = order.lane if order.lane and order.node else order.name
     return f"skep-{sha256(repr((inputs.origin, order.node, lane)).encode()).hexdigest()[:24]}"
 
 
-def _variables(inputs: JobInputs, secrets: Mapping[str, str]) -> dict[str, str]:
-    """The job's environment, for restic and for SCRIPT. It names the secrets, and never has their content."""
-    repository = inputs.repository
-    action = inputs.order.action
-    if repository is None:
-        return {}
+def _repository_variables(repository: Repository, secrets: Mapping[str, str]) -> dict[str, str]:
+    """The variables by which a job reaches its repository. They name the secrets, and never have their content."""
     files = {name: f"{_SECRETS}/{name}" for name in secrets if name.endswith(_FILE_VARIABLES)}
     url = _LOCAL if repository.folder else repository.url
     return {
         **repository.env,
         **files,
         **({"RESTIC_REPOSITORY": url} if url else {}),
-        "RESTIC_CACHE_DIR": _EMPTY_CACHE if isinstance(action, restic.Restore) and action.no_cache else "/cache",
         "RESTIC_PROGRESS_FPS": "1",
         "SKEP_SECRETS": " ".join(name for name in secrets if name not in files),
         "SKEP_SSH": " ".join(option + files[name] for name, option in _SSH_OPTIONS.items() if name in files),
+    }
+
+
+def _order_variables(order: Order) -> dict[str, str]:
+    """The variables that depend on the order, for restic and for SCRIPT."""
+    action = order.action
+    has_no_cache = isinstance(action, restic.Restore) and action.no_cache
+    return {
+        "RESTIC_CACHE_DIR": _root(order) + _EMPTY_CACHE if has_no_cache else "/cache",
+        "SKEP_ROOT": _root(order),
         "SKEP_DATABASE": "yes" if isinstance(action, restic.Backup) and action.image else "",
         "SKEP_LIST": _listed_after(action),
         "SKEP_IDENTIFY": "yes" if _identifies(action) else "",
@@ -264,15 +311,15 @@ def path_of(volume: str, *, is_dump: bool = False) -> str:
     return f"{DUMPS if is_dump else VOLUMES}/{volume}"
 
 
-def read_volume(action: restic.Action) -> tuple[str, str] | None:
-    """The volume that a job reads and must not create, and its path."""
-    match action:
+def read_volume(order: Order) -> tuple[str, str] | None:
+    """The volume that an order reads and must not create, and its path."""
+    match action := order.action:
         case restic.Backup(volume, dump_of=dump_of):
             return action.staged or volume, path_of(dump_of or volume, is_dump=bool(dump_of))
         case restic.Measure(volume):
             return volume, path_of(volume)
         case restic.CopyVolume(source=source):
-            return source, _SOURCE
+            return source, _root(order) + _SOURCE
         case restic.SaveBuild(volume, build):
             return volume, f"{BUILDS}/{build.stack}"
     return None
@@ -283,19 +330,25 @@ def _mounts(inputs: JobInputs) -> list[Json]:
     mounts = [_volume(CACHE_VOLUME, "/cache")]
     if inputs.repository and inputs.repository.folder:
         mounts.append({"Type": "bind", "Source": literal(inputs.repository.folder), "Target": _LOCAL})
-    action = inputs.order.action
-    if inputs.has_volume and (read := read_volume(action)):
+    return [*mounts, *(mount for order in inputs.orders for mount in _order_mounts(order, inputs.missing))]
+
+
+def _order_mounts(order: Order, missing: Collection[str]) -> list[JsonObject]:
+    """The mounts of the volumes that one order reads and writes."""
+    action = order.action
+    mounts: list[JsonObject] = []
+    if (read := read_volume(order)) and read[0] not in missing:
         # Docker would create a missing volume, and reads the driver options only in that case. The invalid option
         # MUST_EXIST makes that creation fail, so that no job takes a new, empty volume for the data.
         mounts.append({**_volume(*read, DriverConfig={"Options": {MUST_EXIST: "true"}}), "ReadOnly": True})
     if isinstance(action, restic.Restore | restic.CopyVolume):
         path = path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)
         labels = {key: literal(value) for key, value in action.labels.items()}
-        mounts.append(_volume(action.volume, path, Labels=labels))
+        mounts.append(_volume(action.volume, _root(order) + path, Labels=labels))
     if isinstance(action, restic.FetchBuild):
         path = f"{BUILDS}/{action.build.stack}"
         mounts.append(_volume(action.volume, path, DriverConfig={"Options": {MUST_EXIST: "true"}}))
-    return [*mounts]
+    return mounts
 
 
 def _volume(name: str, target: str, **options: Json) -> JsonObject:
@@ -312,11 +365,11 @@ def _kind_saved_by(backup: restic.Backup) -> SnapshotKind:
     return SnapshotKind.PART if backup.part_of else SnapshotKind.DRAFT
 
 
-def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
+def _arguments(order: Order, origin_id: str) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0912
     """The arguments of SCRIPT for the order's action."""
-    action = inputs.order.action
-    host = f"--host={host_of(inputs.order)}"
-    origin = ORIGIN_TAG + inputs.origin
+    action = order.action
+    host = f"--host={host_of(order)}"
+    origin = ORIGIN_TAG + origin_id
 
     def own(volume: str, kind: SnapshotKind, *more: str) -> list[str]:
         """The options that give a snapshot to this cluster and volume, or select only theirs."""
@@ -352,14 +405,14 @@ def _arguments(inputs: JobInputs) -> Sequence[str]:  # noqa: C901, PLR0911, PLR0
         case restic.Forget(snapshots):
             return ["forget", *snapshots]
         case restic.CopyVolume(source=source):
-            return ["copy-volume", path_of(source)]
+            return ["copy-volume", _root(order) + path_of(source)]
         case restic.Confirm(_, draft, kind, manual_on):
             added = KIND_TAGS[kind] + (f",{MANUAL_TAG}{manual_on}" if manual_on else "")
             return ["tag", draft, f"--add={added}", f"--remove={KIND_TAGS[SnapshotKind.DRAFT]}"]
         case restic.Discard(volume):
             return ["forget", *own(volume, SnapshotKind.DRAFT), "--unsafe-allow-remove-all"]
         case restic.Restore(snapshot=snapshot, read_all=read_all):
-            return _restore_arguments(snapshot, DUMPS if action.is_dump else VOLUMES, read_all=read_all)
+            return _restore_arguments(snapshot, DUMPS if action.is_dump else VOLUMES, _root(order), read_all=read_all)
         case restic.Read(snapshot, base):
             return ["read", snapshot, *([base] if base else [])]
         case restic.ListSnapshots(volume):
@@ -382,8 +435,8 @@ def _reading_options(backup: restic.Backup) -> list[str]:
     return ["--ignore-ctime", *parent] if backup.ignores_ctime else parent
 
 
-def _restore_arguments(snapshot: str, folder: str, *, read_all: bool) -> list[str]:
+def _restore_arguments(snapshot: str, folder: str, root: str = "", *, read_all: bool) -> list[str]:
     """A restore takes no lock, so that none of a dead node holds it up. SELinux labels belong to the node."""
     options = ["--no-lock", "--delete", "--sparse", "--exclude-xattr=security.selinux"]
     overwrite = f"--overwrite={'always' if read_all else 'if-changed'}"
-    return ["restore", f"{snapshot}:{folder}", f"--target={folder}", overwrite, *options]
+    return ["restore", f"{snapshot}:{folder}", f"--target={root}{folder}", overwrite, *options]

@@ -179,7 +179,7 @@ def abandoned_drafts(
 def _needs_shared_lock(stored: StoredTransfer) -> bool:
     """Whether the transfer is taking a snapshot, or has stopped its services in order to take one."""
     step = stored.transfer.step
-    is_saving = step in BACKUPS and bool(stored.jobs)
+    is_saving = any(job.step in BACKUPS for job in stored.jobs)
     up_to_snapshot = (TransferStep.STOP, TransferStep.COMPARE, TransferStep.BACKUP)
     is_stopped_for_snapshot = bool(stored.deadline_s) and step in up_to_snapshot
     will_save = TransferStep.SAVE in stored.remaining_steps and any(item.must_save for item in stored.items)

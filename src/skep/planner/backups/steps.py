@@ -4,8 +4,8 @@
 anything is done for it, and all that is done can be repeated. So a state is also a request: the driver creates the
 `jobs` that it lists, and the workloads stay stopped while it `is_halted`.
 
-`steps_of` has the steps of each kind. `_STEPS` has only those that wait for the cluster. All others run a
-restic job for each volume. A failure or cancellation sets `outcome`, and replaces the remaining steps by the *way
+`steps_of` has the steps of each kind. `_STEPS` has only those that wait for the cluster. All others run
+restic in `batches.py`'s jobs. A failure or cancellation sets `outcome`, and replaces the remaining steps by the *way
 back*, which restores the earlier data and starts the services. So `if stored.outcome` means "on the way back": a
 success never sets it. The transfer stays active until the way back has ended.
 
@@ -39,17 +39,16 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import dependency_order, freezes, kills, parents, safeguards
+from skep.planner.backups import batches, dependency_order, freezes, kills, parents, safeguards
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
-    guarded_volumes,
     names_of,
     stopped_services,
 )
-from skep.planner.backups.orders import BACKUPS, ON_REPOSITORY, RESTORES, new_job, saves_draft, set_of
+from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, ON_REPOSITORY, RESTORES, saves_draft, set_of
 from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, failure_advice
-from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy
+from skep.planner.backups.safeguards import writes_live_copy
 from skep.planner.explain.object_problems import listing
 
 STALL_S = 600.0
@@ -119,7 +118,7 @@ class TransferFacts:
     """The inputs of a decision. `now_s` is the wall time, and `term` changes with each new leader.
 
     idle_s: the time since the step last made progress.
-    jobs: the state of each job of the step, by name, or None if it has not been created.
+    jobs: the state of the step's work for each volume, or None if its job has not been created.
     observed: the cluster, only if `needs_observation`. It is read after the jobs, so if a job has ended, this shows
         what the services did up to its end.
     others: the other transfers that are active, or have jobs left.
@@ -159,7 +158,7 @@ PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STA
 def needs_observation(stored: StoredTransfer) -> bool:
     """Whether the present step depends on the volume's users, nodes or pins."""
     return stored.transfer.step not in (
-        *ON_REPOSITORY,
+        *EXCLUSIVE,
         TransferStep.QUEUED,
         TransferStep.MEASURE,
         TransferStep.MARK,
@@ -194,6 +193,8 @@ def advance(stored: StoredTransfer, facts: TransferFacts) -> Decision:
 def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     """Enter the next step that has work. The jobs of the present one become `spent`, so the driver removes them."""
     step, *rest = stored.steps or (TransferStep.DONE,)
+    if not batches.go_on(stored):
+        stored = _with_spent(stored, stored.jobs)
     stored = replace(
         _with_view(stored, step=step, lock=""),
         steps=tuple(rest),
@@ -201,12 +202,10 @@ def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
         queued=_queued_in(step, stored),
         turn_s=now_s,
         retry_s=0.0,
-        jobs=(),
-        spent=(*stored.spent, *stored.jobs),
     )
     stored = stored.with_items(replace(item, is_done=False) for item in stored.items)
     runs_jobs = step not in _STEPS
-    if runs_jobs and not _pending_items(stored):
+    if runs_jobs and not batches.pending_items(stored):
         return _next_step(stored, now_s)
     if step is TransferStep.START:
         stored = replace(stored, is_halted=False, deadline_s=0.0)
@@ -368,7 +367,7 @@ def _wait(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """WAIT: let the runs and jobs that use the volumes end. Then begin the stop, if the transfer has one.
 
     This step precedes each freeze, stop and copy that counts. So it also waits for the dumps of the stack, whose rows
-    must find their files. Their backup limits that time, and cancels the transfer if a dump fails.
+    must find their files. Their stack transfer limits that time, and cancels this one if a dump or its load fails.
     """
     if stored.awaits_dumps:
         return Wait("waiting for the dumps")
@@ -418,11 +417,14 @@ def _stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         is_first_turn = any(user.may_run and user.name not in needed for user in observed.users)
         advice = _SLOW_STOP_ADVICE if is_slow and is_first_turn else ""
         return Wait(f"waiting for {stopping} to stop{advice}", stored.stop_s)
-    if observed.targets_lack_volumes:  # there is nothing to measure, so the outage is spared these jobs
-        stored = replace(stored, steps=tuple(step for step in stored.steps if step is not TransferStep.MEASURE))
     # From here on, any other task shows that a service was started during the copy.
     stopped = replace(stored.with_task_ids(observed.task_ids), term=facts.term)
-    return _next_step(stopped, facts.now_s)
+    stored = _next_step(stopped, facts.now_s)
+    if stored.transfer.step is not TransferStep.MEASURE:
+        return stored
+    # An absent volume has nothing to measure, so the outage is spared its jobs.
+    stored = stored.with_items(replace(item, is_done=item.volume in observed.absent) for item in stored.items)
+    return stored if batches.pending_items(stored) else _next_step(stored, facts.now_s)
 
 
 def _finish_stops(stored: StoredTransfer, facts: TransferFacts) -> Decision:
@@ -655,7 +657,7 @@ _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Decision
 
 
 def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
-    """Decide a step that runs a restic job for each volume: launch the jobs, watch them, and take their outcomes."""
+    """Decide a step that runs restic for each volume: launch the jobs, watch them, and take their outcomes."""
     # This comes first, so that no outcome is accepted after a service has run beside its job.
     if facts.observed and (why := safeguards.why_copy_is_invalid(stored, facts.observed, facts.term)):
         if stored.transfer.step is TransferStep.RESTORE and stored.transfer.kind is TransferKind.RESTORE:
@@ -663,58 +665,20 @@ def _run_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
             # UNDO would erase those writes too.
             stored = stored.with_items(replace(item, was_partial=True) for item in stored.items)
         return failed(stored, why, facts.now_s)
-    for job in stored.jobs:
-        state = facts.jobs.get(job.name)
-        if state and state.outcome:  # one outcome in each decision
-            stored = _with_spent(stored, job, has_ended=not state.may_run)
-            return _after_outcome(stored, job, state.outcome, facts.now_s)
+    if any(state and state.outcome for state in facts.jobs.values()):
+        return _take_outcomes(stored, facts)
     if stored.transfer.lock and any(state and state.done_bytes for state in facts.jobs.values()):
         return _with_view(stored, lock="")  # a job copies, so it has got past the lock
-    return _watch_jobs(stored, facts) if stored.jobs else _launch_jobs(stored, facts)
-
-
-def _pending_items(stored: StoredTransfer) -> list[TransferItem]:
-    """The volumes for which the present step has yet to succeed."""
-    return [item for item in stored.items if not item.is_done and _needs_job(stored, item)]
-
-
-def _needs_job(stored: StoredTransfer, item: TransferItem) -> bool:
-    """Whether the present step has anything to do for this volume."""
-    transfer = stored.transfer
-    comes_from_snapshot = bool(item.snapshot) and not item.is_dump
-    gets_data = bool(item.snapshot) or item.is_dump or transfer.kind is TransferKind.MOVE
-    overwrites_data = item.must_save and is_worth_saving(stored, item)
-    is_half_written = writes_live_copy(stored, item) and item.fill == "partial"
-    has_whole_save = bool(item.saved) and not item.was_partial
-    by_step = {
-        TransferStep.INIT: not stored.has_repository,
-        TransferStep.LOCK: item.must_save,
-        TransferStep.READ: comes_from_snapshot and overwrites_data and not item.is_read,
-        TransferStep.FIRST_SAVE: overwrites_data,
-        TransferStep.FIRST_READ_BACK: bool(item.first_saved),
-        TransferStep.MEASURE: gets_data and is_worth_saving(stored, item),
-        TransferStep.SAVE: overwrites_data,
-        TransferStep.READ_BACK: bool(item.saved) and not item.is_read_back,
-        TransferStep.KEEP: bool(item.saved),
-        TransferStep.FIRST_RESTORE: bool(item.snapshot),
-        TransferStep.FIRST_BACKUP: item.is_stopped,
-        TransferStep.DRAFT: item.is_frozen or item.is_watched,
-        TransferStep.STAGED_BACKUP: item.is_staged,
-        # A stack has this step twice: for its stopped volumes, and then for its running ones.
-        TransferStep.BACKUP: not transfer.stack or item.volume in guarded_volumes(stored),
-        TransferStep.RESTORE: comes_from_snapshot or bool(item.scratch),
-        TransferStep.UNDO: is_half_written and has_whole_save,
-        TransferStep.TIDY: stored.has_drafts,
-    }
-    return by_step.get(transfer.step, True)
+    return _watch_jobs(stored, facts) if stored.present_jobs else _launch_jobs(stored, facts)
 
 
 def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """List jobs for the pending volumes, once their targets and the repository are free. The driver creates them."""
     step = stored.transfer.step
-    pending = _pending_items(stored)
-    spares_no_outage = step is TransferStep.FIRST_SAVE and not stopped_services(stored, _observation(facts))
-    if not pending or spares_no_outage:
+    pending = batches.pending_items(stored)
+    awaits_drafts = step in (TransferStep.LOCK, TransferStep.READ, TransferStep.FIRST_SAVE) and not stored.is_halted
+    spares_no_outage = awaits_drafts and not stopped_services(stored, _observation(facts))
+    if not pending or (spares_no_outage and step is TransferStep.FIRST_SAVE):
         return _next_step(stored, facts.now_s)
     if step in RESTORES and (reads := _missing_reads(stored)):
         return _next_step(replace(stored, steps=(*reads, step, *stored.steps)), facts.now_s)
@@ -728,10 +692,12 @@ def _launch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     uses_target = step in RESTORES or step is TransferStep.SAVE
     if uses_target and (wait := _wait_for_writer(stored, facts, must_be_free)):
         return wait
-    takes_lock = step in BACKUPS or step in ON_REPOSITORY
-    if takes_lock and (conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created)):
-        return Wait(conflict)
-    return _with_new_jobs(stored, pending[:1] if step in ON_REPOSITORY else pending)
+    if spares_no_outage:
+        stored = replace(stored, steps=tuple(later for later in stored.steps if later is not TransferStep.FIRST_SAVE))
+    launched = _with_new_jobs(stored, pending[:1] if step in EXCLUSIVE else pending)
+    takes_lock = any(job.step in BACKUPS | ON_REPOSITORY for job in launched.jobs)
+    conflict = safeguards.repository_conflict(stored, facts.others, facts.being_created) if takes_lock else ""
+    return Wait(conflict) if conflict else launched
 
 
 def _missing_reads(stored: StoredTransfer) -> list[TransferStep]:
@@ -740,13 +706,13 @@ def _missing_reads(stored: StoredTransfer) -> list[TransferStep]:
     if has_written:
         return []
     reads = (step for step in steps_of(stored.transfer.kind) if step in (TransferStep.READ, TransferStep.READ_BACK))
-    return [step for step in reads if _pending_items(_with_view(stored, step=step))]
+    return [step for step in reads if batches.pending_items(_with_view(stored, step=step))]
 
 
 def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> StoredTransfer:
-    """Add a job for each item. What the jobs may leave behind is stored with them, before any of them exists."""
+    """Add the jobs for these items. What they may leave behind is stored with them, before any of them exists."""
     step = stored.transfer.step
-    jobs = tuple(new_job(stored, item, stored.serial + number) for number, item in enumerate(items, 1))
+    stored = batches.with_new_jobs(stored, items)
     if step in RESTORES:
         for item in items:
             stored = _with_item(stored, item.volume, fill="partial")
@@ -754,14 +720,13 @@ def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Sto
     # Retention removes the unused parts of a set. A restore leaves its draft to the next backup: TIDY would make it
     # wait for every lock, also for that of the node whose death it repairs.
     leaves_drafts = takes_draft and not set_of(stored) and step is not TransferStep.FIRST_SAVE
-    return replace(stored, jobs=jobs, serial=stored.serial + len(jobs), has_drafts=stored.has_drafts or leaves_drafts)
+    return replace(stored, has_drafts=stored.has_drafts or leaves_drafts)
 
 
 def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
     """Wait for the jobs. A job that reports errors gets less time in TIDY, and in a stop that has a deadline."""
     message = stored.transfer.message
-    states = (facts.jobs.get(job.name) for job in stored.jobs)
-    troubled = next((state for state in states if state and state.detail), None)
+    troubled = next((state for state in facts.jobs.values() if state and state.detail), None)
     if troubled is None:
         if stored.transfer.lock:
             message = f"{message}: {stored.transfer.lock}"
@@ -773,10 +738,23 @@ def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
 # --- The outcomes of jobs
 
 
-def _with_spent(stored: StoredTransfer, job: StoredJob, *, has_ended: bool) -> StoredTransfer:
-    """Move a job that has an outcome to those that the driver removes. On a dead node, it may not have ended."""
-    others = tuple(other for other in stored.jobs if other != job)
-    return replace(stored, jobs=others, spent=(*stored.spent, replace(job, has_ended=has_ended)))
+def _with_spent(stored: StoredTransfer, jobs: Collection[StoredJob], *, has_ended: bool = False) -> StoredTransfer:
+    """Move work that has an outcome, or is given up, to the jobs that the driver removes.
+
+    has_ended: its container was seen to end. That is not so on a dead node, or while its batch does other work.
+    """
+    others = tuple(other for other in stored.jobs if other not in jobs)
+    return replace(stored, jobs=others, spent=(*stored.spent, *(replace(job, has_ended=has_ended) for job in jobs)))
+
+
+def _take_outcomes(stored: StoredTransfer, facts: TransferFacts) -> StoredTransfer:
+    """Take all outcomes of the present step in one decision, since each stored state costs a write."""
+    for job in stored.present_jobs:
+        state = facts.jobs.get(job.volume)
+        if state and state.outcome and job in stored.jobs:  # a failure may have given the others up
+            stored = _with_spent(stored, [job], has_ended=not state.may_run)
+            stored = _after_outcome(stored, job, state.outcome, facts.now_s)
+    return stored
 
 
 def _after_outcome(stored: StoredTransfer, job: StoredJob, outcome: restic.Outcome, now_s: float) -> StoredTransfer:
@@ -792,7 +770,7 @@ def _after_outcome(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
         stored = _after_snapshot(stored, job, outcome)
     else:
         stored = _after_other_success(stored, job)
-    return stored if _pending_items(stored) else _next_step(stored, now_s)
+    return stored if batches.pending_items(stored) else _next_step(stored, now_s)
 
 
 def _after_measure(stored: StoredTransfer, job: StoredJob, space: Space) -> StoredTransfer:
@@ -838,13 +816,26 @@ def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransf
     elif job.step is TransferStep.READ_BACK:
         stored = _with_item(stored, job.volume, is_read_back=True)
         if stored.transfer.is_of_old_copy:
-            stored = _with_view(stored, snapshot=job.snapshot)
+            stored = _with_view(stored, snapshot=stored.item_of(job.volume).saved)
         elif job.volume == stored.items[0].volume and not saves_draft(stored):
-            stored = _with_view(stored, saved_snapshot=job.snapshot)
+            stored = _with_view(stored, saved_snapshot=stored.item_of(job.volume).saved)
     return replace(stored, has_repository=True)
 
 
 def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, now_s: float) -> StoredTransfer:
+    """Give up the work that a failure takes with it, and deal with a missing volume. Other jobs can redo that work."""
+    step = job.step
+    cause = failure.cause
+    batch = [other for other in stored.jobs if other.name == job.name]
+    if cause is Cause.NO_VOLUME and job.place:  # Docker has refused the whole batch, for any one of its volumes
+        return replace(_with_spent(stored, batch), is_unbatched=True)
+    stored = _with_spent(stored, [other for other in batch if other.step is not step])  # it ends with this step
+    if cause is Cause.NO_VOLUME and step is TransferStep.SAVE and stored.transfer.kind is TransferKind.RESTORE:
+        return _with_item(stored, job.volume, must_save=False)
+    return _after_own_failure(stored, job, failure, now_s)
+
+
+def _after_own_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, now_s: float) -> StoredTransfer:
     """Work around a failed job if possible, and else fail the transfer. A volume that stays pending is retried."""
     step = job.step
     cause = failure.cause

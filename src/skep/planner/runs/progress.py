@@ -77,7 +77,7 @@ def _task_end(task: Task, node: Node | None, name: str) -> Verdict | None:
     if task.state == "complete":
         return SUCCESS
     if task.state == "failed" and (code := exit_code(task.error)) is not None:
-        return _exited(code)
+        return exited(code)
     if (task.state == "rejected" and not is_node_fault(task.error)) or is_failed_start(task.error):
         return failure(RunFailure.NOT_STARTED, task.error)
     if task.node_id and (node is None or node.state == "down"):
@@ -93,7 +93,7 @@ def container_part(container: Container, engine: str, node_name: str, engine_sta
     """A part on a plain Engine. Many programs exit with code 0 when their engine shuts down."""
     end = None
     if container.state in ("exited", "dead"):
-        end = _exited(container.exit_code, container.oom_killed) if container.exit_code else SUCCESS
+        end = exited(container.exit_code, container.oom_killed) if container.exit_code else SUCCESS
         if end is SUCCESS and (container.exit_code is None or container.created_s < int(engine_started_s)):
             end = failure(RunFailure.INTERRUPTED, f"the outcome is unknown, because Docker on {node_name} restarted")
     has_started = container.state != "created"
@@ -101,7 +101,8 @@ def container_part(container: Container, engine: str, node_name: str, engine_sta
     return JobPart(node_name, container.image, True, has_started, may_run, end, container=container, engine=engine)
 
 
-def _exited(code: int, out_of_memory: bool | None = False) -> Verdict:
+def exited(code: int, out_of_memory: bool | None = False) -> Verdict:
+    """The end of a process whose exit code is not 0."""
     restart = ", which Docker also reports after a restart of its node" if code == NODE_DIED_CODE else ""
     why = f": {OUT_OF_MEMORY}" if out_of_memory else restart
     return failure(RunFailure.EXITED, f"exited with code {code}{why}", code)

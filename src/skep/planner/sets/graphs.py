@@ -3,7 +3,7 @@
 A step starts when those that it follows are done, so independent steps overlap. Between QUEUED and CLEAN:
 
 - A backup: DUMP each database, SAVE each dump, save the other VOLUMES, and SEAL the set.
-- A restore: FETCH each dump, and load it. Then fill the real VOLUMES.
+- A restore: FETCH each dump, and load it. PREPARE the real volumes meanwhile, and then fill these VOLUMES.
 - A drill: FETCH each part, and load each dump. A service with `verify` and no dump gets a COPY on the fetched files.
 - If the stack has BUILDS, a backup then saves them, and a drill reads them.
 
@@ -18,7 +18,7 @@ from dataclasses import replace
 from skep.model import restic
 from skep.model.app_jobs import AppOrder, AppRole, scratch_name
 from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
-from skep.model.restic import Order
+from skep.model.restic import BatchPlace, Order
 from skep.model.sets import StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import ServiceOptions
@@ -71,8 +71,14 @@ def with_steps(
     if has_builds:
         graph.add_last(StackStep.BUILDS)
     graph.add_last(StackStep.CLEAN)
-    queued, *rest = graph.steps
+    queued, *rest = (_with_batch(step, graph.steps) for step in graph.steps)
     return replace(stored, steps=(replace(queued, state="started"), *rest))
+
+
+def _with_batch(step: StoredStep, steps: Sequence[StoredStep]) -> StoredStep:
+    """Have the fetches of a node share one job. They all start at once, and none is ever repeated."""
+    fetches = tuple(other.number for other in steps if other.kind is StackStep.FETCH and other.node == step.node)
+    return replace(step, batch=fetches) if step.number in fetches and len(fetches) > 1 else step
 
 
 def _backup(graph: Graph, begin: int, stored: StoredStackTransfer) -> None:
@@ -98,7 +104,7 @@ def _backup(graph: Graph, begin: int, stored: StoredStackTransfer) -> None:
 
 
 def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Mapping[str, WorkloadSpec]) -> None:
-    """Add the steps of a restore. The volume transfer stops the services, so it starts as late as it can."""
+    """Add the steps of a restore. The volume transfer stops the services only after the loads."""
     before_volumes = [begin]
     items = stored.items_by_volume
     overwrites_data = any(item.must_save for item in items.values())
@@ -111,6 +117,8 @@ def _restore(graph: Graph, begin: int, stored: StoredStackTransfer, services: Ma
         elif overwrites_data:
             # A load in place runs during the volume transfer. Nothing is overwritten until its dump is at hand.
             before_volumes.append(fetched)
+    if stored.volumes and stored.volumes.awaits_dumps:
+        before_volumes.append(graph.add(StackStep.PREPARE, [begin]))
     graph.add(StackStep.VOLUMES, before_volumes)
 
 
@@ -154,7 +162,8 @@ def copies_on_real_volumes(stored: StoredStackTransfer) -> list[StoredStep]:
 
 def job_name(stored: StoredStackTransfer, step: StoredStep) -> str:
     """The name of the Swarm service that runs the step's job."""
-    return f"skep-{step.kind}-{stored.owner}-{step.number}" + (f"-{step.tries}" if step.tries else "")
+    number = min(step.batch, default=step.number)
+    return f"skep-{step.kind}-{stored.owner}-{number}" + (f"-{step.tries}" if step.tries else "")
 
 
 def _part_scratch(stored: StoredStackTransfer, volume: str) -> str:
@@ -234,7 +243,8 @@ def restic_order(stored: StoredStackTransfer, step: StoredStep, labels: Mapping[
     job = job_name(stored, step)
     # The jobs of one lane never overlap on a node, so each may remove the locks that a killed one has left.
     lane = "" if step.kind is StackStep.FETCH else volume
-    return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner)
+    place = BatchPlace(step.number, len(step.batch)) if step.batch else None
+    return Order(job, transfer.cluster, step.node, transfer.repository, action, lane, owner=stored.owner, place=place)
 
 
 def _dump_manifest(stored: StoredStackTransfer, volume: str) -> BackupSet:

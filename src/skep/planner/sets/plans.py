@@ -56,6 +56,9 @@ A dump grows, a load writes a journal, and the live services write on.
 SMALL_DUMPS_BYTES = 100 * 10**6
 """Dumps up to this size share the time with the files. They reach the repository in seconds, even on a slow link."""
 
+SHORT_LOAD_BYTES = 10**9
+"""Dumps up to this size are loaded within minutes."""
+
 
 def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, now_s: float) -> StoredStackTransfer:
     """The transfer of a request, without its ID, parts and steps."""
@@ -126,7 +129,7 @@ def with_parts_and_steps(
 ) -> StoredStackTransfer:
     """Complete a transfer from items that have their nodes. `backup` is the set that a restore or drill reads.
 
-    overlaps: a backup begins with its files beside its dumps.
+    overlaps: the volume transfer begins beside the dumps or their loads.
     """
     loaders = _loaders(stack)
     sizes = {part.volume: part.size_bytes for part in backup.parts} if backup else {}
@@ -296,6 +299,15 @@ def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup:
         volumes = listing([part.volume for part in backup.parts])
         raise RefusedError("\n".join(refusals) or f"stack {stack.name} has none of the volumes of {name}: {volumes}")
     return [_item_of(part, backup, fill.get(part.volume, "")) for part in parts]
+
+
+def may_prepare_beside_loads(items: Sequence[TransferItem], backup: BackupSet) -> bool:
+    """Whether a restore checks and saves the current data while it loads its dumps into scratch volumes.
+
+    After hours of loading, such a draft would be stale, and the stop would have to upload and read all changes.
+    """
+    loaded = {item.volume for item in items if item.is_dump and not item.is_new}
+    return bool(loaded) and sum(part.size_bytes for part in backup.parts if part.volume in loaded) <= SHORT_LOAD_BYTES
 
 
 def _recipe_refusals(name: str, parts: Sequence[Part], stack: CoveredStack) -> Iterator[str]:

@@ -22,6 +22,7 @@ _STEPS = {
     StackStep.LOAD: ("loading {part}", "load the dump into the copy of {service}"),
     StackStep.VERIFY: ("verifying the copy of {service}", "verify the copy of {service}"),
     StackStep.FINISH: ("stopping the copy of {service}", "stop the copy of {service} cleanly"),
+    StackStep.PREPARE: ("checking and saving the current data", ""),
     StackStep.VOLUMES: ("working on the volumes", ""),
     StackStep.INIT: ("creating repository {repository}", ""),
     StackStep.SAVE: ("copying {part} to {repository}", "copy {part} to repository {repository}"),

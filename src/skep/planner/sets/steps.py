@@ -103,8 +103,16 @@ def needs_observation(stored: StoredStackTransfer, facts: StackTransferFacts) ->
     kinds = {step.kind for step in stored.running}
     is_between_jobs = any(job is None or job.outcome for job in facts.jobs.values())
     if stored.transfer.kind is RESTORE or StackStep.VOLUMES in kinds:
-        return is_between_jobs and facts.volume_transfer is None
+        needs_last_checks = StackStep.VOLUMES in kinds and is_before_volumes(stored, facts.volume_transfer)
+        return is_between_jobs and (facts.volume_transfer is None or needs_last_checks)
     return is_between_jobs and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
+
+
+def is_before_volumes(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> bool:
+    """Whether the volume transfer has yet to be started, or has only been allowed to prepare a restore."""
+    if volume_transfer is None:
+        return True
+    return stored.transfer.kind is RESTORE and volume_transfer.awaits_dumps and not volume_transfer.outcome
 
 
 def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
@@ -146,21 +154,28 @@ def _is_outdated(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool
 
 def _needs_stack(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> bool:
     """Whether a step is left that needs the stack's services. Without one, it can finish after their removal."""
-    is_before_volumes = stored.has_left(StackStep.VOLUMES) and volume_transfer is None
-    return is_before_volumes or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
+    has_volumes_ahead = stored.has_left(StackStep.VOLUMES) and is_before_volumes(stored, volume_transfer)
+    return has_volumes_ahead or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
 
 
 def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
     """Decide on one running step."""
-    # The first two cases need only the store, so they advance even while the cluster cannot be observed.
+    # The first three cases need only the store, so they advance even while the cluster cannot be observed.
     if step.kind is StackStep.ABORT:
         return _abort(stored, step, facts)
-    if step.kind is StackStep.VOLUMES and facts.volume_transfer:
+    if step.kind is StackStep.PREPARE and facts.volume_transfer:
+        is_prepared = facts.volume_transfer.transfer.step is TransferStep.WAIT
+        return (
+            _done(stored, step) if is_prepared else _follow_volume_transfer(stored, step, facts.volume_transfer, facts)
+        )
+    if step.kind is StackStep.VOLUMES and not is_before_volumes(stored, facts.volume_transfer):
+        assert facts.volume_transfer is not None
         return _follow_volume_transfer(stored, step, facts.volume_transfer, facts)
     if facts.error:
         return Wait(facts.error, STALL_S)
     without_job = {
         StackStep.QUEUED: _begin,
+        StackStep.PREPARE: _before_volume_transfer,
         StackStep.VOLUMES: _before_volume_transfer,
         StackStep.BUILDS: _follow_builds,
         StackStep.CLEAN: _clean,
@@ -445,7 +460,7 @@ def _wait_for_earlier_copy(stored: StoredStackTransfer, others: Sequence[StoredS
 
 
 def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
-    """Make the last checks before the real volumes are touched. After a wait, the driver starts their transfer."""
+    """Make the last checks before the real volumes are touched. After a wait, the driver lets their transfer run."""
     observed = facts.observed
     transfer = stored.transfer
     refusal = facts.jobs.get(step.number)  # the step has no job; the driver reports a refused start in its place
@@ -472,7 +487,7 @@ def _follow_volume_transfer(
     if why := frequent.why_blocked(volume_transfer, facts.now_s):
         return failed(stored, why, TransferState.SKIPPED)
     if volume_transfer.outcome:
-        stored = _with(stored, step=step.kind, cause=volume_transfer.transfer.cause)
+        stored = _with(stored, step=StackStep.VOLUMES, cause=volume_transfer.transfer.cause)
         return failed(stored, volume_transfer.transfer.error, volume_transfer.outcome)
     if volume_transfer.transfer.is_active:
         return Wait(volume_transfer.transfer.message)
@@ -501,8 +516,10 @@ def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTr
     return _with(replace(stored, volumes=stored.volumes.with_items(items.values())), parts=tuple(parts.values()))
 
 
-def is_dumped(stored: StoredStackTransfer) -> bool:
-    """Whether all dumps of a backup are written to their scratch volumes."""
+def are_dumps_done(stored: StoredStackTransfer) -> bool:
+    """Whether all dumps of a backup are written to their scratch volumes, or those of a restore are loaded there."""
+    if stored.transfer.kind is RESTORE:
+        return stored.has_begun(StackStep.VOLUMES)
     return all(step.state == "done" for step in stored.steps if step.kind is StackStep.DUMP)
 
 
