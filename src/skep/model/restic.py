@@ -463,7 +463,7 @@ class JobState:
     detail: why it has not started, or the error after which restic is trying again.
     repository_id: restic's ID of the repository, after a listing, a seal or the confirmation of a backup.
     backups_s: after a confirmation, the times of all backups that this origin has of the volume.
-    sets: after a seal, all sets that this origin has of the stack.
+    listing: after a seal, all that the repository has of the stack.
     """
 
     outcome: Outcome | None = None
@@ -474,4 +474,12 @@ class JobState:
     detail: str = ""
     repository_id: str = ""
     backups_s: tuple[float, ...] = ()
-    sets: tuple[BackupSet, ...] = ()
+    listing: Listing | None = None
+
+    @property
+    def sets(self) -> tuple[BackupSet, ...]:
+        """After a seal, all sets that its cluster and origin have of the stack."""
+        if not (self.listing and isinstance(self.outcome, BackupSet)):
+            return ()
+        own = self.outcome.cluster, self.outcome.origin
+        return tuple(backup for backup in self.listing.sets if (backup.cluster, backup.origin) == own)

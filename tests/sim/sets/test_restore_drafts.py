@@ -18,7 +18,10 @@ async def test_the_next_backup_removes_the_drafts_of_a_restore(app: Application)
     saved = repository.tagged("skep.replaced")
     assert done.state == "succeeded"
     assert len(drafts) == len(saved) == 2
-    assert {words[2] for _, words in app.restic.calls if words[0] == "read" and words[2:]} == drafts
+    bases = {words[1]: words[2:] for _, words in app.restic.calls if words[0] == "read"}
+    assert {base for snapshot in saved for base in bases[snapshot.id]} == drafts
+    [wanted] = (base for draft in drafts for base in bases[draft])
+    assert bases[wanted] == []
     assert all(snapshot.id[:ID_SHOWN] in " ".join(done.undo) for snapshot in saved)
 
     repository.locks.clear()

@@ -84,7 +84,7 @@ class JobReading:
             part.has_started,
             repository_id=restic_output.repository_id(log),
             backups_s=restic_output.backups_s(order, outcome, log),
-            sets=restic_output.sets_beside(outcome, log),
+            listing=restic_output.listing_after_seal(outcome, log),
         )
 
     async def _log(self, order: Order, tail: int | None) -> Sequence[LogLine]:

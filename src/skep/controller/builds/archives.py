@@ -6,6 +6,7 @@ out through a container that never starts, and a restic job saves or fetches the
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from random import Random
 
@@ -28,6 +29,9 @@ from skep.ports import Clock, Engine
 
 LABEL = "skep.build-scratch"
 """The label of the scratch volumes and their containers. Its value is the controller's name."""
+
+SEAL_FRESH_S = 5.0
+"""How long the listing of a seal counts as current."""
 
 LIST_S = 300.0
 COPY_S = 6 * 3600.0
@@ -55,6 +59,20 @@ def failure_of(error: SkepError) -> JobFailure:
     return error.failure if isinstance(error, ArchiveError) else JobFailure(Cause.OTHER, str(error))
 
 
+@dataclass(frozen=True, slots=True)
+class _SealListing:
+    """The listing with which a seal has ended, at the monotonic `time_s`.
+
+    subject: its cluster, repository and stack.
+    node_id: set if it holds only for this node, because the repository is a folder.
+    """
+
+    listing: Listing
+    subject: tuple[str, str, str]
+    node_id: str | None
+    time_s: float
+
+
 class BuildArchives:
     """Lists, saves, loads and reads builds. It stores nothing, so each call can be repeated. All raise SkepError."""
 
@@ -68,9 +86,23 @@ class BuildArchives:
         self._clock = clock
         self._rng = rng
         self._in_use: set[str] = set()
+        self._sealed: _SealListing | None = None
+        restic_jobs.listeners.append(self._note_outcome)
+
+    async def _note_outcome(self, repository: restic.Repository, order: Order, state: restic.JobState) -> None:
+        """Keep the listing of a seal, until any other job may have changed a repository."""
+        self._sealed = None
+        if isinstance(order.action, restic.Seal) and state.listing and not state.listing.unread:
+            subject = (order.cluster, order.repository, order.action.backup.stack)
+            only_node = order.node if repository.folder else None
+            self._sealed = _SealListing(state.listing, subject, only_node, self._clock.monotonic_s())
 
     async def listing(self, cluster: str, node: Node, repository: str, stack: str) -> Listing:
-        """List a stack's sets and builds."""
+        """List a stack's sets and builds. Right after a backup, the listing of its seal serves once instead."""
+        sealed, self._sealed = self._sealed, None
+        is_fresh = sealed is not None and self._clock.monotonic_s() - sealed.time_s < SEAL_FRESH_S
+        if sealed and is_fresh and sealed.subject == (cluster, repository, stack) and sealed.node_id in (None, node.id):
+            return sealed.listing
         outcome = await self._run(cluster, node, repository, restic.ListSets(stack), LIST_S)
         assert isinstance(outcome, Listing)
         return outcome

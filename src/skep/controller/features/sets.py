@@ -27,7 +27,7 @@ class SetFeature(Feature):
         clock = core.clock
         supervisor = core.supervisor
         self._is_shared = core.options.host is not None
-        dump_spaces = DumpSpaces(backups.jobs, clock)
+        dump_spaces = DumpSpaces(backups.jobs, core.world.host_control, core.node_engines.login_of, clock)
         plans = StackTransferPlanner(
             records,
             backups.cluster_volumes,

@@ -266,25 +266,30 @@ class StackTransferPlanner:
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, overlaps=overlaps)
         stored = replace(stored, basis=observed.fingerprint, volume_bytes=(), room_bytes=())
         stored = replace(stored, mount_points=tuple(other_stacks.mount_points(stack).items()))
-        stored, shortages, notes = await self._check_dump_space(stored, is_dry_run=is_dry_run)
+        stored, shortages, notes = await self._check_dump_space(stored, observed, is_dry_run=is_dry_run)
         losses = [f"{MAY_FILL_DISK}: {shortage}" for shortage in shortages]
         return stored, plans.plan_view(
             stored, volumes_plan.view, [*plans.backup_notes(observed, volumes.repository), *as_notes(notes)], losses
         )
 
     async def _check_dump_space(
-        self, stored: StoredStackTransfer, *, is_dry_run: bool
+        self, stored: StoredStackTransfer, observed: StackObservation, *, is_dry_run: bool
     ) -> tuple[StoredStackTransfer, list[str], list[str]]:
         """Measure the volumes and disks of a backup's databases. Also returns the shortages, and notes.
 
-        No user reads the plan of a schedule or a release. If the last set tells the sizes of its dumps, their helper
-        jobs measure instead.
+        If the last set tells the sizes of the dumps, their own jobs measure instead. A user's plan then measures only
+        if it may have to ask for `force`. No user reads the plan of a schedule or a release.
         """
         transfer = stored.transfer
         last_good = self.records.document(transfer.stack).last_good
         last_sizes = plans.dump_bytes(stored, last_good)
-        if not transfer.is_by_hand and all(last_sizes.values()):
-            return replace(stored, room_bytes=tuple(plans.room_bytes(stored, last_sizes).items())), [], []
+        room = plans.room_bytes(stored, last_sizes)
+        if all(last_sizes.values()) and (
+            not transfer.is_by_hand or await self.dump_spaces.seem_to_fit(transfer.cluster, observed.data.nodes, room)
+        ):
+            if transfer.is_by_hand and stored.request and stored.request.force:
+                room = dict.fromkeys(room, 1)  # the job still measures the volume, and refuses only a full disk
+            return replace(stored, room_bytes=tuple(room.items())), [], []
         dumps = [item for item in stored.items_by_volume.values() if item.is_dump]
         spaces = await self.dump_spaces.measure(transfer.cluster, dumps, is_dry_run=is_dry_run)
         measured = list(zip(dumps, spaces, strict=True))

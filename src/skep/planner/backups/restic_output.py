@@ -356,12 +356,9 @@ def backups_s(order: Order, outcome: Outcome, log: Sequence[LogLine]) -> tuple[f
     return tuple(found.time_s for found in listed if (found.kind, found.cluster, found.origin) == own)
 
 
-def sets_beside(outcome: Outcome, log: Sequence[LogLine]) -> tuple[BackupSet, ...]:
-    """The stack's sets from this cluster and origin, which a job lists after sealing a set."""
-    if not isinstance(outcome, BackupSet):
-        return ()
-    own = outcome.cluster, outcome.origin
-    return tuple(backup for backup in _listing(log).sets if (backup.cluster, backup.origin) == own)
+def listing_after_seal(outcome: Outcome, log: Sequence[LogLine]) -> restic.Listing | None:
+    """The stack's snapshots, which a job lists after sealing a set. None for any other outcome."""
+    return _listing(log, outcome.origin) if isinstance(outcome, BackupSet) else None
 
 
 def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Outcome:  # noqa: PLR0911

@@ -564,11 +564,19 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
     In two cases it ends first, and the driver cleans up afterwards: if a copy on a real volume has not certainly ended,
     and if a rebuild or a release waits for it.
     """
-    if facts.leftovers is not None:
+    if facts.leftovers is not None and not _is_preparation_ending(stored, facts):
         return cleaned(_ended(stored, facts.now_s), facts.leftovers)
     if facts.copy_may_write or stored.ends_before_clean_up:
         return _ended(stored, facts.now_s)
     return Wait(describe_step(stored, step), STALL_S)
+
+
+def _is_preparation_ending(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
+    """Whether a failed load has just broken off the jobs of PREPARE. They only read, so the wait for them is short."""
+    files = facts.volume_transfer
+    if not (files and files.awaits_dumps and stored.transfer.kind is RESTORE):
+        return False
+    return any(not job.is_sealed for job in files.spent) and facts.idle_s < RETRY_S
 
 
 # --- Steps with jobs
