@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 from skep.model.engine import Volume
 from skep.model.logs import SECOND_NS, LogLine
 from skep.model.restic import HELPER_LABEL, Repository
+from skep.model.runs import RUN_LABEL
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from tests.fakes.kernel import Kernel
@@ -119,6 +120,9 @@ class FakeRestic:
     delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
     watched: the hosts and volumes of frozen backups. Only a write tears their copy, and not the mere run of a writer.
+    full_hosts: the names of those on which each call of restic and each copy fails for lack of space.
+    stagger_s: the time between the starts of the orders in a batch's stage.
+    holds_batch: whether a batch stands still, by its name and the numbers of its orders that have ended.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -130,6 +134,9 @@ class FakeRestic:
         self.free_bytes: dict[str, int] = defaultdict(lambda: 100 * 2**30)
         self.unreadable: set[str] = set()
         self.watched: set[tuple[str, str]] = set()
+        self.full_hosts: set[str] = set()
+        self.stagger_s = 0.0
+        self.holds_batch: Callable[[str, set[int]], bool] = lambda name, ended: False
         self.calls: list[tuple[str, list[str]]] = []
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.numbers = count(1)
@@ -212,6 +219,7 @@ class _Batch:
         self.code = 0
         self._jobs: dict[str, _Job] = {}
         self._results: list[str] = []
+        self._ended: set[int] = set()
         targets = [mount["Target"] for mount in _mounts(container)]
         assert len(targets) == len(set(targets)), "Docker refuses two mounts at one path"
 
@@ -224,7 +232,7 @@ class _Batch:
             number, split = words[0], words.index("--")
             own = {"Env": [*self.container["Env"], *words[1:split]], "Args": words[split + 1 :]}
             self._jobs[number] = _Job(self.restic, self.host, {**self.container, **own})
-            stage[number], words = self._jobs[number].steps(), []
+            stage[number], words = self._jobs[number].steps(len(stage) * self.restic.stagger_s), []
             if word == "then":
                 yield from self._finish(stage)
                 if self.code not in (0, INCOMPLETE_CODE):
@@ -239,6 +247,7 @@ class _Batch:
                 self.log += (LogLine(line.time_ns, line.stderr, f"{number} {line.text}") for line in job.log[known:])
                 if has_ended:
                     del stage[number]
+                    self._ended.add(int(number))
                     last = next((line.text for line in reversed(job.log) if not line.stderr), "")
                     self._results.append(f"{number}={job.code} {last}")
                     if job.code and self.code in (0, INCOMPLETE_CODE):
@@ -246,6 +255,8 @@ class _Batch:
             if not stage or tick * TICK_S % 1 == 0:
                 now_ns = int(self.restic.kernel.clock.wall_s() * SECOND_NS)
                 self.log += (LogLine(now_ns, False, text) for text in self._results)
+            while self.restic.holds_batch(self.container["Labels"][RUN_LABEL], self._ended):
+                yield
             if not stage:
                 return
             yield
@@ -284,9 +295,9 @@ class _Job:
         self.lock: SimLock | None = None
         self.code = 0
 
-    def steps(self) -> Steps:
+    def steps(self, delay_s: float = 0.0) -> Steps:
         try:
-            yield from self._wait(self.restic.holds_s.pop(self.words[0], 0.0))
+            yield from self._wait(delay_s + self.restic.holds_s.pop(self.words[0], 0.0))
             yield from getattr(self, f"_{self.words[0]}".replace("-", "_"))()
             if wanted := self.env.get("SKEP_LIST"):
                 self._list([wanted])
@@ -314,6 +325,8 @@ class _Job:
 
     def _reach(self, call: str, *, writes: bool = False) -> Steps:
         """restic tries again for 15 minutes, with pauses that double."""
+        if self.host.name in self.restic.full_hosts:
+            raise _ExitError(DISK_FULL_CODE, "")
         until_s, pause_s = self.kernel.now_s() + RETRY_S, 1.0
         while self.repository.cut or (writes and (self.repository.full or self.repository.read_only)):
             url = self.env["RESTIC_REPOSITORY"].removeprefix("rest:")
