@@ -26,6 +26,7 @@ LONGEST_FIRST = (
     "tests/e2e/installation/test_managers.py",
     "tests/e2e/installation/test_recover_and_uninstall.py",
     *ONE_WORLD,
+    "tests/e2e/sets/test_batch_faults.py",
     "tests/e2e/sets/test_frozen.py",
     "tests/e2e/sets/test_databases.py",
     "tests/e2e/sets/test_dumps.py",
