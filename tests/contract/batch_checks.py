@@ -94,7 +94,7 @@ async def a_killed_batch_fails_its_open_orders_and_its_lane_unlocks(bed: Bed) ->
 
 
 async def a_batch_measures_volumes_and_creates_no_missing_one(bed: Bed) -> None:
-    bed.write(full := name(), "one")
+    bed.write(full := "then", "one")  # a word that also ends a stage
     bed.make_empty(empty := name())
     missing = name()
     expected = {full: (True, False), empty: (True, True), missing: (False, True)}

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from skep.model.engine import Volume
 from skep.model.logs import SECOND_NS, LogLine
 from skep.model.restic import HELPER_LABEL, Repository
-from skep.planner.backups.restic_batches import INCOMPLETE_CODE
+from skep.planner.backups.restic_batches import INCOMPLETE_CODE, REPEAT_S
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
 from tests.fakes.kernel import Kernel
 
@@ -241,14 +241,18 @@ class _Batch:
                     del stage[number]
                     last = next((line.text for line in reversed(job.log) if not line.stderr), "")
                     self._results.append(f"{number}={job.code} {last}")
+                    self._print(self._results[-1:])
                     if job.code and self.code in (0, INCOMPLETE_CODE):
                         self.code = job.code
-            if not stage or tick * TICK_S % 1 == 0:
-                now_ns = int(self.restic.kernel.clock.wall_s() * SECOND_NS)
-                self.log += (LogLine(now_ns, False, text) for text in self._results)
+            if not stage or tick * TICK_S % REPEAT_S == 0:
+                self._print(self._results)
             if not stage:
                 return
             yield
+
+    def _print(self, texts: list[str]) -> None:
+        now_ns = int(self.restic.kernel.clock.wall_s() * SECOND_NS)
+        self.log += (LogLine(now_ns, False, text) for text in texts)
 
     def release(self, *, killed: bool) -> None:
         for job in self._jobs.values():

@@ -12,6 +12,9 @@ from skep.model.runs import JobPart, RunState, Verdict
 from skep.planner.backups import restic_batches, restic_output
 from skep.planner.runs.progress import SUCCESS, exited
 
+BURIED_TAIL = 3600
+"""The lines of progress that an order writes in an hour. Older errors are reported only by their exit code."""
+
 
 @dataclass(frozen=True, slots=True)
 class JobReading:
@@ -69,8 +72,11 @@ class JobReading:
         if self._is_node_down:
             failure = JobFailure(Cause.NODE_DOWN, f"node {self.part.node_name} is down")
             return JobState(failure, may_run=self.part.end is None, has_started=True)
-        log = await self._log(order, restic_output.lines_needed(order.action, end))
-        return self._judged(order, repository, end, restic_batches.own_lines(order.place, log) if order.place else log)
+        log = await self._own_log(order, restic_output.lines_needed(order.action, end))
+        if order.place and not has_succeeded and not any(line.stderr for line in log):
+            # The progress of the other orders may have buried its errors, while the leader waited for another node.
+            log = await self._own_log(order, BURIED_TAIL)
+        return self._judged(order, repository, end, log)
 
     def _judged(self, order: Order, repository: Repository | None, end: Verdict, log: Sequence[LogLine]) -> JobState:
         part = self.part
@@ -86,6 +92,10 @@ class JobReading:
             backups_s=restic_output.backups_s(order, outcome, log),
             listing=restic_output.listing_after_seal(outcome, log),
         )
+
+    async def _own_log(self, order: Order, tail: int | None) -> Sequence[LogLine]:
+        log = await self._log(order, tail)
+        return restic_batches.own_lines(order.place, log) if order.place else log
 
     async def _log(self, order: Order, tail: int | None) -> Sequence[LogLine]:
         """The end of the job's log, with `tail` lines for each of its orders, or all of it. Empty if it is gone."""

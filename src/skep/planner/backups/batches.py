@@ -114,7 +114,7 @@ def _with_following_steps(stored: StoredTransfer, present: Sequence[StoredJob]) 
             job = unnamed_job(stored, step, item)
             is_due = _includes(batch, READ_BACKS[step], item) if step in READ_BACKS else _has_work(stored, step, item)
             fits = _batch_key(stored, job) == _batch_key(stored, batch[0])
-            if is_due and fits and not _includes(stored.jobs, step, item):
+            if is_due and fits and not _includes((*stored.jobs, *batch), step, item):
                 batch.append(job)
     return batch
 

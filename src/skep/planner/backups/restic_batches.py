@@ -23,6 +23,9 @@ from skep.model.restic import BatchPlace
 INCOMPLETE_CODE = 3
 """restic's exit code for a snapshot that lacks files. If they were only deleted meanwhile, the snapshot is good."""
 
+REPEAT_S = 10
+"""The time between two repetitions of the results. Each order reports once a second, and 40 such lines are read."""
+
 _STATE = "/dev/shm/batch"  # in memory, since the disk may be full
 
 BATCH_SCRIPT = rf"""
@@ -42,7 +45,7 @@ run() {{
     for word; do
         shift
         case $is_own/$word in
-        /* | */and | */then) is_own=;;
+        /* | yes/and | yes/then) is_own=;;
         yes/@*)
             snapshot=$(saved "${{word#@}}" snapshot_id) bytes=$(saved "${{word#@}}" total_bytes_processed)
             export SKEP_BYTES="$bytes"
@@ -58,7 +61,7 @@ run() {{
     wait $!; code=$?
     wait
     rm -rf "${{SKEP_ROOT:?}}/tmp"
-    printf '%s=%s %s\n' "$number" $code "$(cat "$files.last")" >>{_STATE}/results
+    printf '%s=%s %s\n' "$number" $code "$(cat "$files.last")" | tee -a {_STATE}/results
     exit $code
 }}
 await_stage() {{
@@ -72,7 +75,7 @@ await_stage() {{
 running='' worst=0
 trap '' HUP
 trap 'for pid in $running; do kill "$pid" 2>/dev/null; done; await_stage; exit 130' TERM INT
-while sleep 1; do show_results; done &
+while sleep {REPEAT_S}; do show_results; done &
 while [ $# != 0 ] && {{ [ "$worst" = 0 ] || [ "$worst" = {INCOMPLETE_CODE} ]; }}; do
     run "$@" &
     running="$running $!"
@@ -84,8 +87,8 @@ exit "$worst"
 """
 """The entrypoint of a batch, for busybox's shell. It takes the script of a single job, and then `batch_arguments`.
 
-It exits with 0 only if every order has done so, because a full disk can cost it its log. It repeats the results each
-second, so that the end of the log has them while another volume takes hours. It ignores SIGHUP, with which
+It exits with 0 only if every order has done so, because a full disk can cost it its log. It repeats the results,
+so that the end of the log has them while another volume takes hours. It ignores SIGHUP, with which
 `restic unlock` probes the process ID of an old lock.
 """
 

@@ -775,7 +775,7 @@ def _after_outcome(stored: StoredTransfer, job: StoredJob, outcome: restic.Outco
 
 def _after_measure(stored: StoredTransfer, job: StoredJob, space: Space) -> StoredTransfer:
     """Note whether the target has data that must be saved."""
-    if stored.transfer.kind is TransferKind.RESTORE:
+    if stored.transfer.kind is TransferKind.RESTORE and TransferStep.READ not in stored.steps:
         # If the target was empty at the time of the plan, READ was skipped. Queue it again: there may be data now.
         stored = replace(stored, steps=(TransferStep.READ, *stored.steps))
     return _with_item(stored, job.volume, must_save=safeguards.needs_saving(stored, space))
@@ -853,7 +853,7 @@ def _after_own_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailu
         return replace(stored, retry_s=now_s + RETRY_S)
     if cause in (Cause.WRONG_PASSWORD, Cause.NO_REPOSITORY, Cause.READ_ONLY):
         stored = replace(stored, has_drafts=False)  # TIDY would fail too, and the next backup discards the drafts
-    prefix = f"volume {job.volume}: " if stored.transfer.stack else ""
+    prefix = f"{describe_step(stored.transfer)}: volume {job.volume}: " if stored.transfer.stack else ""
     error = prefix + failure.message + failure_advice(stored.transfer, job.volume, cause)
     return failed(stored, error, now_s, cause=cause)
 
