@@ -7,7 +7,8 @@ is whole. A *set* is one backup of a whole stack. A *pass* is one `restic backup
 
 The *store* is skep's own database. It *goes back in time* if it is lost, or restored from a backup. A *workload* is
 skep's stored spec of a service, and a *run* is one execution of a workload that is a job. A *release* is the rollout of
-a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* describes one restic job.
+a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* describes restic's work on one volume, and
+a *batch* is one job with several orders.
 
 - A backup is safe because each pass saves only a *draft*, a snapshot that is never restored. The last draft is
   *confirmed*, or tagged as a backup, only if the writers were seen stopped throughout its pass, unless the user asks
@@ -22,7 +23,8 @@ a new spec. A *plain Engine* is a Docker host outside any Swarm. An *order* desc
 Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, and `observation.py` its inputs.
 
 - `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
-- `orders.py` names the jobs of a step, `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
+- `orders.py` describes the work of a step, and `batches.py` puts it into jobs.
+- `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
 - `old_copies.py` plans the backup of a copy that its services have left, and reports those that need one.
 - `kills.py` reports the writers that a stop has killed.
 - `records.py` keeps each volume's stored document, and `marks.py` corrects it if the store has gone back in time.
