@@ -102,8 +102,11 @@ class Shop:
             self.host.run(f"cd {CACHE}; echo {shlex.quote(pattern)} >next; mv next hold")
             if number == 0:
                 self.laptop.skep("stack", kind, "shop", *(["--yes"] if kind == "restore" else []))
-            eventually(lambda: self.host.call(f"cat {CACHE}/held").stdout.strip(), pattern.strip(), poll_s=0.3)
+            eventually(self._held_pattern, pattern.strip(), poll_s=0.3)
             yield step
+
+    def _held_pattern(self) -> str:
+        return self.host.call(f"cat {CACHE}/held").stdout.strip()
 
     def release(self) -> None:
         self.host.run(f"rm -f {CACHE}/hold {CACHE}/held")
