@@ -1,6 +1,6 @@
 """skep is upgraded at each step of a transfer that 0.7.0 has begun, with a job for each volume and step."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
@@ -8,7 +8,7 @@ import pytest
 
 from skep.model.sets import StackTransferKind
 from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
-from skep.planner.backups import batches, orders, steps
+from skep.planner.backups import batches
 from skep.planner.sets import graphs, plans
 from tests.sim.sets.application import BACKUP, DRILL, RESTORE
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
@@ -31,6 +31,10 @@ PLACES = [(*case, step.replace(":", "volumes:")) for case, names in STEPS.items(
 def planner_of_0_7_0() -> Iterator[None]:
     """Plan without batches and PREPARE. Each volume is measured, and each tests the lock in turn."""
     has_work = batches._has_work
+    with_new_jobs = batches.with_new_jobs
+
+    def with_old_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> StoredTransfer:
+        return with_new_jobs(stored, items[:1] if stored.transfer.step is TransferStep.LOCK else items)
 
     def had_work(stored: StoredTransfer, step: TransferStep, item: TransferItem) -> bool:
         if step is TransferStep.LOCK:
@@ -40,7 +44,7 @@ def planner_of_0_7_0() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(batches, "_has_work", had_work)
         patch.setattr(batches, "_must_run_alone", lambda *_: True)
-        patch.setattr(steps, "EXCLUSIVE", orders.ON_REPOSITORY)
+        patch.setattr(batches, "with_new_jobs", with_old_jobs)
         patch.setattr(graphs, "_with_batch", lambda step, _: step)
         patch.setattr(plans, "may_prepare_beside_loads", lambda *_: False)
         yield
