@@ -41,6 +41,15 @@ async def a_read_skips_only_what_its_base_has(bed: Bed) -> None:
     assert await bed.run(Read(last, "0" * 64)) == Done()
 
 
+async def the_read_of_a_small_snapshot_finds_missing_packs(bed: Bed) -> None:
+    read = Read(await _save(bed, await new_volume(bed)), size_bytes=3)
+    with bed.without_writes():
+        assert await bed.run(read) == Done()
+    for kind in ("data", "tree"):
+        with bed.without_packs(kind):
+            assert cause(await bed.run(read)) is Cause.DAMAGED
+
+
 async def changes_of_any_name_are_read_singly(bed: RealBed) -> None:
     """A name that matched nothing would lead to a read of everything, which the base's missing pack fails."""
     volume = await new_volume(bed)

@@ -48,6 +48,7 @@ from tests.contract.change_checks import (
     a_read_of_changes_finds_each_missing_pack,
     a_read_skips_only_what_its_base_has,
     changes_of_any_name_are_read_singly,
+    the_read_of_a_small_snapshot_finds_missing_packs,
 )
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, real_bed, saved, sim_bed
@@ -301,6 +302,7 @@ CHECKS: list[Callable[[Bed], Awaitable[None]]] = [
     a_repository_that_is_made_anew_has_another_id,
     each_trouble_has_its_cause,
     a_read_skips_only_what_its_base_has,
+    the_read_of_a_small_snapshot_finds_missing_packs,
     an_unreachable_repository_is_not_named,
     every_step_can_be_repeated_by_another_server,
     a_stopped_job_gives_its_lock_back,

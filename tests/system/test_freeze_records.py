@@ -24,7 +24,7 @@ docker() {
 systemd-run() { while [[ $1 != "$BASH" ]]; do shift; done; "$@" && eval "${AFTER_STAGING-}"; }
 systemctl() { :; }
 sync() { :; }
-sleep() { :; }
+sleep() { eval "${DURING_WATCH-}"; }
 stat() { if [[ $1 == --file-system ]]; then echo "$FILE_SYSTEM"; else command stat "$@"; fi; }
 cat() { if [[ $1 == */boot_id ]]; then echo "$BOOT"; else command cat "$@"; fi; }
 source ./freeze.sh
@@ -103,6 +103,19 @@ def test_a_copy_with_the_inode_of_a_replaced_file_spoils_the_draft(host: Host) -
     host.write("mv folder/note ../freed; echo new >folder/note; touch -r ../freed folder/note")
     host.env["AFTER_STAGING"] = 'mv "$VOLUMES/freed" volumes/data/staged/folder/note'
     assert host.run("first", "freeze").startswith("disturbed")
+
+
+def test_a_volume_that_changes_during_the_watch_is_busy_and_gets_staged(host: Host) -> None:
+    host.env |= {"DURING_WATCH": f"command {TICK}; echo >>volumes/data/live/log", "STAGES_ALL": "no"}
+    assert host.run("next", "watch") == "done data=1 +data"
+    assert host.run("next", "freeze") == "done data=1 data"
+
+
+def test_a_copy_with_the_identity_of_its_parents_file_needs_a_full_read(host: Host) -> None:
+    host.write("mv folder/note ../freed; echo new >folder/note; touch -r ../freed folder/note")
+    assert host.run("next", "watch") == "done data=4"
+    host.env["AFTER_STAGING"] = 'mv "$VOLUMES/freed" volumes/data/staged/folder/note'
+    assert host.run("next", "freeze") == "done data"
 
 
 def test_a_stop_renews_the_ctimes_of_changed_files_only(host: Host) -> None:

@@ -101,8 +101,9 @@ class FreezeReport:
 
     staged: the volumes that a freeze has staged. The others did not change between the watch and the thaw.
     frozen_s: how long the writers were frozen.
-    changed_bytes: by volume, the size of the files that differ from the parent at a watch, or from the draft in a stop.
+    changed_bytes: by volume, the size of the files that differ from the parent, or in a stop from the draft.
         The host vouches for all other files. A volume that is missing needs a full read.
+    busy: the volumes with a parent that have changed during the watch itself. The freeze will stage them.
     """
 
     state: FreezeState
@@ -111,6 +112,7 @@ class FreezeReport:
     frozen_s: float = 0.0
     long_freeze: LongFreeze | None = None
     changed_bytes: Mapping[str, int] = field(default_factory=dict)
+    busy: tuple[str, ...] = ()
 
 
 def staged_name(owner: str, volume: str) -> str:

@@ -254,10 +254,12 @@ class Read:
     """Read and verify every byte of a snapshot, past the node's cache. Needs no lock. Ends with `Done`.
 
     base: a snapshot of the same volume that has just been read. The files that are the same in both may be skipped.
+    size_bytes: that of the snapshot, if known. A small one is read with far fewer requests.
     """
 
     snapshot: str
     base: str = ""
+    size_bytes: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -384,6 +384,7 @@ class TransferItem:
     is_watched: its host notices its changes, and records its snapshot. This may outlast a freeze that has failed.
     parent: that of a frozen backup. `may_use_parent` is false if a full read is due, or the parent is gone.
     changed_bytes: the size of the files that differed from the parent at the watch. None if the draft reads all files.
+    skips_draft: the present attempt saves its staged copy straight on top of the parent.
     is_running: a backup copies it while its writers run.
     uploaded_bytes: what the finished passes of a backup have added to the repository, drafts included.
 
@@ -433,6 +434,7 @@ class TransferItem:
     parent: Parent | None = None
     may_use_parent: bool = False
     changed_bytes: int | None = None
+    skips_draft: bool = False
 
     @property
     def used_parent(self) -> Parent | None:

@@ -3,6 +3,7 @@
 Tests write the volume from outside, between two steps. So they know what each snapshot must hold.
 """
 
+import asyncio
 import mmap
 import os
 import shlex
@@ -100,6 +101,20 @@ class FrozenVolume:
         os.utime(self.folder / "new", (1e9, 1e9))
         (self.folder / "new").replace(self.folder / name)
 
+    async def back_up_while_busy(self, at_freeze: Callable[[], object]) -> Backup:
+        """Take a backup whose watch sees writes."""
+
+        async def keep_writing() -> None:
+            while True:
+                self.write()
+                await asyncio.sleep(0.1)
+
+        writer = asyncio.create_task(keep_writing())
+        try:
+            return await self.back_up({"wait": writer.cancel, "freeze": at_freeze})
+        finally:
+            writer.cancel()
+
     def outgrow_freeze(self) -> None:
         (self.folder / "ballast").touch()
 
@@ -152,7 +167,7 @@ class FrozenVolume:
     async def _advance(self, stored: StoredTransfer, full_reads: list[str]) -> StoredTransfer:
         jobs = {}
         for job in stored.jobs:
-            jobs[job.name], read_bytes = self._run(orders.order_of(stored, job))
+            jobs[job.volume], read_bytes = self._run(orders.order_of(stored, job))
             if read_bytes >= PHOTO_BYTES:
                 full_reads.append(job.step)
         reports = {id: await self._act(order) for id, order in freezes.due_orders(stored).items()}
@@ -171,7 +186,7 @@ class FrozenVolume:
     def _run(self, order: Order) -> tuple[JobState, int]:
         """Run a job to its end. Also returns the bytes that it has read."""
         repository = Repository(order.repository, f"/srv/{order.repository}", env={"RESTIC_PASSWORD": restic.PASSWORD})
-        body = container_body(JobInputs(order, repository, RESTIC_IMAGE, "origin", {}))
+        body = container_body(JobInputs([order], repository, RESTIC_IMAGE, "origin", {}))
         words = ["docker", "run", "--rm", "--net=none", "--entrypoint=sh", *(f"--env={pair}" for pair in body["Env"])]
         for mount in body["HostConfig"]["Mounts"]:
             words.append(f"--volume={mount['Source']}:{mount['Target']}:{'ro' if mount.get('ReadOnly') else 'rw'}")

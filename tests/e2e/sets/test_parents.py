@@ -47,6 +47,15 @@ async def test_unchanged_files_are_not_read_again(volume):
     assert (await volume.back_up({"freeze": volume.write})).full_reads == []
 
 
+async def test_a_busy_volume_misses_no_write_without_a_draft(volume):
+    backup = await volume.back_up_while_busy(volume.write_mapped)
+    assert (backup.stored.serial, backup.full_reads) == (1, [])
+    volume.shell("rm ballast")  # full copies follow, which may get the inodes of the last one
+    for write in (volume.write_mapped, volume.write_in_secret, volume.write_in_secret):
+        volume.write_mapped()
+        assert (await volume.back_up_while_busy(write)).stored.serial == 1
+
+
 async def test_a_torn_draft_or_failed_backup_is_no_parent(volume):
     tearing = {"draft": volume.write_mapped, "freeze": volume.write_mapped}
     await volume.back_up(tearing, cancel_at="freeze")

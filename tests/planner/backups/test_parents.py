@@ -80,6 +80,26 @@ def test_the_host_must_vouch_for_the_parent_in_each_attempt():
     assert back_up(faults=faults)[0] == [CHANGES, ALL]
 
 
+BUSY = replace(VOUCHED, busy=("data",))
+STAGED = replace(VOUCHED, staged=("data",))
+WITH_DRAFT = [CHANGES, "--ignore-ctime --parent=job1"]
+BUSY_VOLUMES = {
+    "few changes": ({}, [CHANGES]),
+    "a copy that looks like the parent's file": ({"freeze 1": replace(STAGED, changed_bytes={})}, [ALL]),
+    "a lost parent": ({"job1": JobFailure(Cause.OTHER, "")}, [CHANGES, ALL]),
+    "many changes": ({"watch 1": replace(BUSY, changed_bytes={"data": 10**9})}, WITH_DRAFT),
+    "a second attempt": ({"freeze 1": FreezeReport(FreezeState.DISTURBED)}, WITH_DRAFT),
+    "a stop": (TOO_LONG, [CHANGES, "--parent=job1"]),
+}
+
+
+@pytest.mark.parametrize(("faults", "expected"), BUSY_VOLUMES.values(), ids=BUSY_VOLUMES)
+def test_a_busy_volume_needs_no_draft_while_its_parent_holds(faults, expected):
+    reports = {"watch 1": BUSY, "freeze 1": STAGED, "watch 2": BUSY, "freeze 2": STAGED}
+    options, [parent] = back_up(faults=reports | faults)
+    assert (options, parent.snapshot) == (expected, f"job{len(expected)}")
+
+
 def test_the_draft_of_a_failed_backup_is_no_parent():
     assert back_up(faults=TOO_LONG, may_stop=False) == ([CHANGES], (PARENT,))
 

@@ -289,7 +289,7 @@ class StackTransferDriver:
     async def _act(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts) -> None:
         """Create the job of each running step that has none. The next cycle sees a rejection as the job's failure.
 
-        Then retire the finished jobs that hold a dump, so that their containers are gone before the clean-up.
+        Then retire the finished jobs that hold scratch volumes, so that their containers are gone before the clean-up.
         """
         for name, batch in _by_job(stored).items():
             step = batch[0]
@@ -302,14 +302,13 @@ class StackTransferDriver:
                     await self._restic_jobs.create(*(self._restic_order(stored, step) for step in batch))
                 elif step.kind in (StackStep.PREPARE, StackStep.VOLUMES):
                     await self._drive_volume_transfer(stored, step, work)
-        for step in stored.steps:
-            if step.kind in (StackStep.DUMP, StackStep.SAVE) and step.state == "done":
-                await self._retire(stored, step)
+        for step in graphs.finished_on_scratch(stored):
+            await self._retire(stored, step)
 
     async def _retire(self, stored: StoredStackTransfer, step: StoredStep) -> None:
         name = job_name(stored, step)
         await self._scratch.retire(stored.transfer.cluster, stored.owner, name)
-        if step.kind is StackStep.DUMP:
+        if step.kind in (StackStep.DUMP, StackStep.COPY):
             await self._scratch.retire(stored.transfer.cluster, stored.owner, name + HELPER)
 
     async def _drive_volume_transfer(self, stored: StoredStackTransfer, step: StoredStep, work: _Work) -> None:

@@ -411,8 +411,9 @@ class StackTransferPlanner:
         volumes_plan = await self.volumes.plan(volumes_request)
         if is_rebuild:
             plans.require_missing(volumes_plan.items)
-        overlaps = not is_rebuild and plans.may_prepare_beside_loads(volumes_plan.items, backup)
-        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup, overlaps=overlaps)
+        stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup)
+        if plans.may_prepare_beside_loads(stored, volumes_plan.free_bytes):
+            stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup, overlaps=True)
 
         shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
         space_notes += waived(shortages, stored.transfer, ignore_space=request.ignore_space)

@@ -55,8 +55,8 @@ def _has_work(stored: StoredTransfer, step: TransferStep, item: TransferItem) ->
         TransferStep.KEEP: bool(item.saved),
         TransferStep.FIRST_RESTORE: bool(item.snapshot),
         TransferStep.FIRST_BACKUP: item.is_stopped,
-        TransferStep.DRAFT: item.is_frozen or item.is_watched,
-        TransferStep.STAGED_BACKUP: item.is_staged,
+        TransferStep.DRAFT: (item.is_frozen or item.is_watched) and not item.skips_draft,
+        TransferStep.STAGED_BACKUP: item.is_staged or (item.is_frozen and item.skips_draft),
         # A stack has this step twice: for its stopped volumes, and then for its running ones.
         TransferStep.BACKUP: not transfer.stack or item.volume in guarded_volumes(stored),
         TransferStep.RESTORE: comes_from_snapshot or bool(item.scratch),

@@ -4,9 +4,9 @@ One *attempt* has these steps:
 
 1. WATCH: each host begins to notice changes of its volumes.
 2. DRAFT: a job saves the files while the services run. For a volume that has not changed, that is the backup.
-   `parents.py` says which files it reads.
+   `parents.py` says which files it reads. A busy volume that differs little from its parent gets no draft.
 3. FREEZE: each host freezes the writers of its changed volumes, *stages* a copy of each on its own disk, and thaws.
-4. STAGED_BACKUP: a job saves each staged copy. It reads only the files that differ from the draft.
+4. STAGED_BACKUP: a job saves each staged copy. It reads only the files that differ from the draft or parent.
 5. COMPARE: a staged copy has hard links to the idle files. If any was written meanwhile, the attempt does not count.
 
 The volumes of a node are then as after a crash of their writers. If no attempt counts, the backup stops the writers
@@ -31,6 +31,9 @@ from skep.planner.backups.orders import owner_of
 
 ATTEMPTS_MAX = 3
 """The attempts of a backup. Its first freeze that times out is repeated even after these, unless it is frequent."""
+
+FEW_CHANGES_BYTES = 50 * 10**6
+"""Changes up to this size need no draft. More would keep the staged links exposed to writes for a long upload."""
 
 SHORTEST_DAY_S = 23 * 3600.0
 
@@ -123,7 +126,7 @@ def order_for(stored: StoredTransfer, node_id: str, action: FreezeAction) -> Fre
     """The order of an action for one node. A volume whose draft has failed is staged even if it has not changed."""
     items = [item for item in stored.items if _needs_host(item) and item.home_id == node_id]
     volumes = tuple(item.volume for item in items)
-    lacks_draft = action is FreezeAction.FREEZE and not all(item.snapshot for item in items)
+    lacks_draft = action is FreezeAction.FREEZE and not all(item.snapshot or item.skips_draft for item in items)
     return FreezeOrder(
         action,
         owner_of(stored),
@@ -198,7 +201,9 @@ def verdict_of(
 def begun_attempt(stored: StoredTransfer) -> StoredTransfer:
     """Enter WATCH: drop the snapshots of the last attempt, and note the nodes that will need a clean-up."""
     items = (
-        replace(item, snapshot="", is_staged=False, is_watched=True, changed_bytes=None) if _needs_host(item) else item
+        replace(item, snapshot="", is_staged=False, is_watched=True, changed_bytes=None, skips_draft=False)
+        if _needs_host(item)
+        else item
         for item in stored.items
     )
     nodes = tuple(frozen_nodes(stored.items))
@@ -208,6 +213,7 @@ def begun_attempt(stored: StoredTransfer) -> StoredTransfer:
 def with_reports(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
     """Note the volumes that the hosts have staged, their estimates and timeouts, and the longest freeze so far."""
     stored = _with_vouched_parents(stored, reports)
+    stored = _with_skipped_drafts(stored, reports)
     staged = {volume for report in reports.values() for volume in report.staged}
     stored = stored.with_items(
         replace(item, is_staged=True) if item.volume in staged else item for item in stored.items
@@ -230,6 +236,26 @@ def _with_vouched_parents(stored: StoredTransfer, reports: Mapping[str, FreezeRe
     return stored.with_items(
         replace(item, changed_bytes=changed.get(item.volume)) if item.may_use_parent else item for item in stored.items
     )
+
+
+def _with_skipped_drafts(stored: StoredTransfer, reports: Mapping[str, FreezeReport]) -> StoredTransfer:
+    """After the first watch, note the volumes that need no draft. After the freeze, note whether their parents hold.
+
+    A busy volume will be staged, so its draft could never count. Later attempts take one anyway: the longer watch
+    finds more of the files that must be copied.
+    """
+    changed = _changed_bytes(reports)
+    step = stored.transfer.step
+    if step is TransferStep.FREEZE:
+        return stored.with_items(
+            replace(item, changed_bytes=changed.get(item.volume)) if item.skips_draft else item for item in stored.items
+        )
+    if step is not TransferStep.WATCH or stored.attempt > 1:
+        return stored
+    busy = {volume for report in reports.values() for volume in report.busy}
+    with_parents = (item.volume for item in stored.items if item.used_parent)
+    skipping = {volume for volume in with_parents if volume in busy and changed[volume] <= FEW_CHANGES_BYTES}
+    return stored.with_items(replace(item, skips_draft=item.volume in skipping) for item in stored.items)
 
 
 def _changed_bytes(reports: Mapping[str, FreezeReport]) -> dict[str, int]:

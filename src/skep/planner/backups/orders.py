@@ -46,8 +46,9 @@ def unnamed_job(stored: StoredTransfer, step: TransferStep, item: TransferItem) 
 
 
 def _job_parent(step: TransferStep, item: TransferItem) -> str:
-    """The ID of the snapshot for which the host has vouched: the parent for a draft, and the draft for a stop."""
-    if step is TransferStep.DRAFT and item.used_parent:
+    """The ID of the snapshot for which the host has vouched: the parent for a first pass, and the draft for a stop."""
+    is_first_pass = step is (TransferStep.STAGED_BACKUP if item.skips_draft else TransferStep.DRAFT)
+    if is_first_pass and item.used_parent:
         return item.used_parent.snapshot
     return item.snapshot if step is TransferStep.BACKUP and item.is_watched else ""
 
@@ -123,9 +124,10 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     step = job.step
     action: restic.Action
     if step is TransferStep.STAGED_BACKUP:
-        action = restic.Backup(volume, read_all=not job.snapshot, part_of=set_of(stored))
+        parent = job.snapshot or job.parent
+        action = restic.Backup(volume, read_all=not parent, part_of=set_of(stored))
         action = replace(action, image=item.image, twin=item.twin)
-        action = replace(action, staged=staged_name(owner_of(stored), volume), parent=job.snapshot, ignores_ctime=True)
+        action = replace(action, staged=staged_name(owner_of(stored), volume), parent=parent, ignores_ctime=True)
     elif step is TransferStep.FIRST_SAVE:
         action = restic.Backup(volume, ignores_ctime=True)
     elif step in BACKUPS:
@@ -143,7 +145,11 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
     elif step is TransferStep.READ or step in READ_BACKS:
-        action = _read_back(stored, job, item) if step in READ_BACKS else restic.Read(job.snapshot)
+        action = (
+            _read_back(stored, job, item)
+            if step in READ_BACKS
+            else restic.Read(job.snapshot, size_bytes=item.size_bytes)
+        )
     elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
     elif step is TransferStep.CONFIRM:

@@ -333,7 +333,7 @@ def result(order: Order, repository: Repository | None, origin: str, node: str, 
     try:
         outcome = _result(order, origin, node, log)
     except (ValueError, KeyError):
-        outcome = _failure(Cause.OTHER, order, node, "its log does not have its result")
+        outcome = _failure(Cause.OTHER, order, node, "its log does not have its result, as happens on a full disk")
     if not (isinstance(outcome, JobFailure | restic.Listing) and (refusals := _refusals(log))):
         return outcome
     reason = _redacted(refusals[-1]["reason"], repository)

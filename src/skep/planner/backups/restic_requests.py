@@ -16,7 +16,7 @@ from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.backups.restic_batches import BATCH_SCRIPT, BatchEntry, batch_arguments
-from skep.planner.backups.restic_changes import CHANGES_FOLDER, READ_CHANGES, SPACE_DIVISOR
+from skep.planner.backups.restic_reads import READ_FOLDER, SHORT_READS, SPACE_DIVISOR
 from skep.planner.backups.restic_tags import (
     BUILDS,
     DUMPS,
@@ -86,7 +86,7 @@ identify() {{
     if [ $# = 1 ] && [ -f "$1" ]; then printf '"id": "%s"\\n' "$(echo "$1" | cut -d/ -f3)"
     else call cat config --no-lock; fi
 }}
-{READ_CHANGES}
+{SHORT_READS}
 case $1 in
 measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
@@ -110,11 +110,9 @@ copy-volume)
 read)
     export RESTIC_CACHE_DIR="$SKEP_ROOT{_EMPTY_CACHE}"
     report
-    if [ -n "$3" ]; then
-        read_changes "$2" "$3"; code=$?
-        rm -rf "{CHANGES_FOLDER}"
-        [ $code != 0 ] || exit 0
-    fi
+    if [ -n "$3" ]; then read_changes "$2" "$3"; else read_small "$2"; fi; code=$?
+    rm -rf "{READ_FOLDER}"
+    [ $code != 0 ] || exit 0
     call stats --no-lock --mode=raw-data "$2" && call dump --no-lock "$2" / >/dev/null; exit;;
 restore)
     if [ -n "$(find "$SKEP_ROOT{VOLUMES}" -type f -links +1 2>/dev/null | head -n 1)" ]; then
@@ -284,6 +282,7 @@ def _order_variables(order: Order) -> dict[str, str]:
     has_no_cache = isinstance(action, restic.Restore) and action.no_cache
     return {
         "RESTIC_CACHE_DIR": _root(order) + _EMPTY_CACHE if has_no_cache else "/cache",
+        "SKEP_BYTES": str(action.size_bytes or "") if isinstance(action, restic.Read) else "",
         "SKEP_ROOT": _root(order),
         "SKEP_DATABASE": "yes" if isinstance(action, restic.Backup) and action.image else "",
         "SKEP_LIST": _listed_after(action),

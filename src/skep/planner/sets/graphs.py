@@ -157,6 +157,16 @@ def copies_on_real_volumes(stored: StoredStackTransfer) -> list[StoredStep]:
     return [step for step in copies if is_in_place(stored, step)]
 
 
+def finished_on_scratch(stored: StoredStackTransfer) -> list[StoredStep]:
+    """The steps whose jobs have done all their work, and whose ended containers still hold a scratch volume."""
+    done = [step for step in stored.steps if step.state == "done"]
+    numbers = {step.number for step in done}
+    stopped = {step.service for step in done if step.kind is StackStep.FINISH and not is_in_place(stored, step)}
+    with_dumps = (StackStep.DUMP, StackStep.SAVE, StackStep.FETCH, StackStep.LOAD)
+    commands = [step for step in done if step.kind in with_dumps and numbers.issuperset(step.batch)]
+    return commands + [step for step in done if step.kind is StackStep.COPY and step.service in stopped]
+
+
 # --- Names and orders. Those of a step change only with its `tries`, so a repeated request finds the same job.
 
 

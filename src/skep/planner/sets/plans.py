@@ -301,13 +301,16 @@ def items_to_restore(request: StackTransferRequest, stack: CoveredStack, backup:
     return [_item_of(part, backup, fill.get(part.volume, "")) for part in parts]
 
 
-def may_prepare_beside_loads(items: Sequence[TransferItem], backup: BackupSet) -> bool:
+def may_prepare_beside_loads(stored: StoredStackTransfer, free: Mapping[str, int]) -> bool:
     """Whether a restore checks and saves the current data while it loads its dumps into scratch volumes.
 
-    After hours of loading, such a draft would be stale, and the stop would have to upload and read all changes.
+    After hours of loading, such a draft would be stale, and the stop would have to upload and read all changes. The
+    checks may borrow half of the `free` bytes of a node, so the loads must fit into the other half.
     """
-    loaded = {item.volume for item in items if item.is_dump and not item.is_new}
-    return bool(loaded) and sum(part.size_bytes for part in backup.parts if part.volume in loaded) <= SHORT_LOAD_BYTES
+    sizes = [part.size_bytes or 0 for part in stored.transfer.parts if stored.items_by_volume[part.volume].scratch]
+    needs = room_bytes(stored, scratch_bytes(stored))
+    has_room = all(2 * needed <= free.get(node_id, 0) for node_id, needed in needs.items())
+    return bool(sizes) and sum(sizes) <= SHORT_LOAD_BYTES and has_room and not stored.is_rebuild
 
 
 def _recipe_refusals(name: str, parts: Sequence[Part], stack: CoveredStack) -> Iterator[str]:

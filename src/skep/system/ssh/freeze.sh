@@ -3,8 +3,8 @@
 #
 #     freeze.sh ACTION ATTEMPT VOLUME...
 #
-# Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state. After `watch`
-# and `settle`, it has VOLUME=BYTES for each volume of which restic needs to read only so much.
+# Its last line is "STATE FROZEN_MS TEXT". TEXT has the staged volumes, or else the reason for the state. It also has
+# VOLUME=BYTES for each volume of which restic needs to read only so much. After `watch`, +VOLUME names a busy one.
 # Before that, a freeze prints a line for each changed volume:
 #
 #     estimate MS VOLUME COPIED_FILES COPIED_KIB FILES FOLDERS LARGEST_KIB LARGEST_FILE
@@ -153,6 +153,12 @@ watch() {
   # A write through mmap changes the ctime only if its page is clean. So the flush must follow the time stamp.
   sync --file-system volumes/*/live/
   for volume in "${volumes[@]}"; do changes+=$(vouch_for_parent "$volume"); done
+  for volume in "${volumes[@]}"; do
+    [[ -e volumes/$volume/vouched ]] || continue
+    is_unchanged "volumes/$volume" && continue
+    touch "volumes/$volume/changed" # so the freeze is certain to stage it
+    changes+="+$volume "
+  done
   finish "done" "$changes"
 }
 
@@ -291,7 +297,7 @@ record_staged() {
 }
 
 freeze() {
-  local volume
+  local volume changes=
   for volume in "${volumes[@]}"; do
     if [[ $STAGES_ALL == yes ]] || ! is_unchanged "volumes/$volume"; then touch "volumes/$volume/changed"; fi
   done
@@ -315,7 +321,8 @@ freeze() {
     is_unchanged "volumes/$volume" || finish disturbed "volume $volume changed during the freeze of the others"
   done
   for volume in "${staged[@]}"; do record_staged "$volume"; done
-  finish "done" "${staged[*]}"
+  for volume in "${staged[@]}"; do changes+=$(vouch_for_staged "$volume"); done
+  finish "done" "$changes${staged[*]}"
 }
 
 # --- Inside the unit

@@ -140,6 +140,8 @@ def _report(line: str) -> FreezeReport:
     frozen_s = int(found[2]) / 1000
     if state is not FreezeState.DONE:
         return FreezeReport(state, shortened(found[3], 600), frozen_s=frozen_s)
-    staged = tuple(word for word in found[3].split() if "=" not in word)
+    names = [word for word in found[3].split() if "=" not in word]
+    staged = tuple(name for name in names if not name.startswith("+"))
+    busy = tuple(name.removeprefix("+") for name in names if name.startswith("+"))
     changed_bytes = {volume: int(size) for volume, size in _CHANGES.findall(found[3])}
-    return FreezeReport(state, staged=staged, frozen_s=frozen_s, changed_bytes=changed_bytes)
+    return FreezeReport(state, staged=staged, frozen_s=frozen_s, changed_bytes=changed_bytes, busy=busy)

@@ -128,7 +128,7 @@ report_changes() {
 # Audits a volume at the watch, after the flush. Reports its changes if the draft may take the rest from the parent.
 #
 # It leaves two lists in the volume's entry: `watched` with all files, and `doubted` with the lines of the parent that
-# have no file now, and must not get one before the snapshot.
+# have no file now, and must not get one before the snapshot. If it vouches, `vouched` has all lines of the parent.
 vouch_for_parent() {
   local entry=volumes/$1 parent record
   parent=$(parent_record "$1")
@@ -143,10 +143,20 @@ vouch_for_parent() {
   [[ $parent && -e $parent/files ]] || return 0
   if [[ $(epoch_of "$entry/live") == "$(<"$parent/epoch")" ]] && are_disjoint "$parent/doubted" "$entry/watched"; then
     ln --force "$parent/doubted" "$entry/doubted"
+    ln --force "$parent/files" "$entry/vouched"
     comm -z -23 "$entry/watched" "$parent/files" | report_changes "$1"
   else
     drop_record "$parent"
   fi
+}
+
+# Reports the changes of a staged copy, if restic may take the rest straight from the parent, without a draft.
+#
+# A copied file can get the inode that its copy in the parent had. A write through mmap would then go unseen.
+vouch_for_staged() {
+  local entry=volumes/$1
+  [[ -e $entry/vouched ]] && are_disjoint "$entry/copied" "$entry/vouched" || return 0
+  comm -z -23 "$entry/saved" "$entry/vouched" | report_changes "$1"
 }
 
 drop_old_records() {
