@@ -47,6 +47,7 @@ volumes: {json.dumps({name: {} for name in ("data", *FILES)})}
 """
 
 VOLUMES = "/var/lib/docker/volumes"
+UPLOADS = f"{VOLUMES}/shop_uploads/_data"
 CACHE = f"{VOLUMES}/{CACHE_VOLUME}/_data"
 WRAPPER = """#!/bin/sh
 while pattern=$(cat /cache/hold 2>/dev/null) && echo "$*" | grep -q -e "$pattern"; do
@@ -63,7 +64,7 @@ CALLS = {
         "seal": "backup /sets/shop",
     },
     "restore": {
-        "read": "json dump ",
+        "read": "json stats ",
         "first-save": "backup /volumes/shop_uploads",
         "first-read-back": "json diff ",
         "save": "backup /volumes/shop_uploads",
@@ -92,6 +93,11 @@ class Shop:
         self.version = next(self._versions)
         self.sql(f"DROP TABLE IF EXISTS version; CREATE TABLE version AS SELECT {self.version}")
         self.host.run("; ".join(f"echo {self.version} >{VOLUMES}/shop_{name}/_data/version" for name in FILES))
+        self.host.run(f"cd {UPLOADS}; rm -f video*; {self._video()} >video{self.version}")
+
+    def _video(self) -> str:
+        """The command that prints this version's large file. Reading or restoring that needs room on the disk."""
+        return f"yes {self.version} | head -c 48M"
 
     # --- Faults
 
@@ -150,6 +156,7 @@ class Shop:
             self.version = self.saved
         files = inside(self.host, "web", "cat /files/*/version").split()
         assert [self.sql("TABLE version"), *files] == [self.version] * 5
+        assert self.host.run(f"cat {UPLOADS}/video* | cksum") == self.host.run(f"{self._video()} | cksum")
         for start in self.host.run("tail -n +2 /srv/starts").splitlines():
             assert re.fullmatch(r"(\d+) \1 \1 \1", start)
         assert paused(self.host) == []

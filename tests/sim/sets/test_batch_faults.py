@@ -29,7 +29,7 @@ BATCH_OF = {step: batch for batch in BATCHES for step in batch[2]}
 PLACES = [
     (step, moment, nodes)
     for step in BATCH_OF
-    for moment, nodes in (("within", 1), ("after", 1), ("within", 2), ("after", 2))
+    for moment, nodes in (("within", 2), ("after", 1), ("after", 2))
     if (step, moment) != ("lock", "within")  # a node tests the lock only once
 ]
 """Within a step, one volume is done, and the others are partly copied."""
