@@ -28,15 +28,16 @@ from bench.table import Row
 ROUNDS = 3
 TASKS = ("release", "migration", "backup", "restore")
 RATIOS_MAX = {
-    Figure.RELEASE: 0.5 * 1,
-    Figure.MIGRATION: 0.55 * 1,
-    Figure.BACKUP: 0.5 * 1,
-    Figure.RESTORE: 0.6 * 1,
-    Figure.OUTAGE: 0.6 * 1,
+    Figure.RELEASE: 0.5 * 3.23,
+    Figure.MIGRATION: 0.55 * 1.71,
+    Figure.BACKUP: 0.5 * 5.49,
+    Figure.RESTORE: 0.6 * 6.63,
+    Figure.OUTAGE: 0.6 * 2.59,
 }
 """Each limit is a share of the ratio that skep 0.7.0 has."""
-COUNTS_MAX = {Figure.BACKUP_REQUESTS: 0.5 * 1, Figure.BACKUP_JOBS: None, Figure.RESTORE_JOBS: None}
-MEMORY_MAX_MB = 1
+COUNTS_MAX = {Figure.BACKUP_REQUESTS: 0.5 * 118, Figure.BACKUP_JOBS: None, Figure.RESTORE_JOBS: None}
+MEMORY_MAX_MB = 165
+"""The peak of skep 0.7.0, with 1 % for noise."""
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:

@@ -35,7 +35,7 @@ class Timeline:
 
     @property
     def job_count(self) -> int:
-        """The number of Swarm jobs that skep has created while the command ran."""
+        """The number of Swarm jobs that skep has created while the command ran, apart from those of retention."""
         return sum(self.began_s <= time_s <= self.ended_s for time_s in self._jobs_created_s.values())
 
     def add(self, time_s: float, source: str, text: str) -> None:
@@ -82,7 +82,7 @@ class Timeline:
     def _add_service_event(self, event: dict[str, Any]) -> None:
         time_s, name = event["timeNano"] / 1e9, event["Actor"]["Attributes"]["name"]
         self.add(time_s, "swarm", f"{event['Action']} {name}")
-        if event["Action"] == "create" and name.startswith("skep-"):
+        if event["Action"] == "create" and name.startswith("skep-") and not name.startswith("skep-upkeep-"):
             self._jobs_created_s[event["Actor"]["ID"]] = time_s
 
     def _add_container_event(self, host: SshHost, event: dict[str, Any]) -> None:
