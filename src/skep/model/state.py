@@ -341,6 +341,7 @@ class Desired:
     spec_ms: the spec's time, which new members carry.
     stopped: the workload is stopped. Its members are stopped and kept, and nothing else is done.
     halted: why it is `stopped`, if that is for one of its volumes and not a user's request.
+    awaited: a deploy waits for this Swarm service to complete.
     """
 
     key: Key
@@ -383,6 +384,7 @@ class Desired:
     unresolved: Unresolved | None = None
     stopped: bool = False
     halted: str = ""
+    awaited: bool = False
 
 
 class Phase(StrEnum):

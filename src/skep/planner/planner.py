@@ -35,6 +35,12 @@ from skep.planner.placement import STREAK_FULL
 CONVERGING_S = 1.0
 """Poll interval for an object that has not converged. Swarm has no task events."""
 
+AWAITED_S = 0.2
+"""Poll interval for a job that a deploy waits for, during its first SHORT_JOB_S."""
+
+SHORT_JOB_S = 10.0
+"""Most migrations take less. A longer one gains little from frequent polls."""
+
 UNLISTED_S = 5.0
 """Poll interval while a container list may be stale. It catches up within about a minute (F9)."""
 
@@ -323,7 +329,16 @@ def after_s(draft: Draft) -> float | None:
 def _poll_s(draft: Draft) -> float | None:
     if draft.census.desired.numbered:
         return _poll_numbered_s(draft)
+    if job := _awaited_job(draft.census):
+        return AWAITED_S if max(job.well_s, job.sick_s) < SHORT_JOB_S else CONVERGING_S
     return None if _is_at_rest(draft) else CONVERGING_S
+
+
+def _awaited_job(census: Census) -> Member | None:
+    """The service whose exit a deploy waits for. With `restart: "no"`, it would count as at rest while it runs."""
+    if not census.desired.awaited or census.desired.stopped:
+        return None
+    return next((member for member in census.staying if member.completed + member.failed < member.wanted), None)
 
 
 def _is_at_rest(draft: Draft) -> bool:

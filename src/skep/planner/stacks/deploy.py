@@ -282,7 +282,7 @@ def _reached_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wal
         return ServiceStatus(ServiceState.FAILED, service.restored_after)
     if view.stopped and not any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
         return _stop_status(view)
-    status = _workload_status(facts, view, service.written_s, wall_s)
+    status = _workload_status(facts, service, view, wall_s)
     if service.is_kept_job and status.state not in (*UP, ServiceState.TAKEN_OVER):
         return ServiceStatus(ServiceState.KEPT, status.detail)
     if service.was_killed and status.state in UP:
@@ -331,19 +331,28 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
     return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
 
 
-def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
+def _workload_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wall_s: float) -> ServiceStatus:
     """The status of a service that this deploy has reached, from its workload."""
     if facts.succeeded and (why := halt_of(view)):  # an unfinished deploy waits until it has seen the service run
         return ServiceStatus(ServiceState.STOPPED, why)
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
-    if error := next(_errors(view, written_s, wall_s), ""):
+    if error := next(_errors(view, service.written_s, wall_s), ""):
         is_taken = facts.succeeded and any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions)
         return ServiceStatus(ServiceState.TAKEN_OVER if is_taken else ServiceState.FAILED, error)
     if not view.converged:
         return ServiceStatus(unready, _activity(view))
-    if view.unproven_s and not facts.succeeded:
-        return ServiceStatus(unready, _MONITORING)
-    return _up_status(view)
+    status = _up_status(view)
+    if not view.unproven_s or facts.succeeded:
+        return status
+    # A finished migration cannot crash any more, and old code meets its schema for as long as the deploy waits.
+    is_final = status.state is ServiceState.COMPLETED and _is_awaited_job(service.name, facts.services)
+    return status if is_final else ServiceStatus(unready, _MONITORING)
+
+
+def _is_awaited_job(name: str, services: Sequence[ServiceFacts]) -> bool:
+    """Whether another service waits for this one to complete."""
+    needs = (need for service in services for need in service.depends_on)
+    return any(need.service == name and need.condition == "completed" for need in needs)
 
 
 def _up_status(view: KeyView) -> ServiceStatus:

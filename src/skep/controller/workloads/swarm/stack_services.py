@@ -269,6 +269,7 @@ class StackServices:
             released=released_fields(document, record, spec),
         )
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
+        desired = replace(desired, awaited=_is_awaited_job(spec, stack))
         actuator = StackServiceActuator(
             workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
         )
@@ -310,6 +311,14 @@ def _limits_start(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
     options = origin_of(spec).options
     has_defaults = options.compose and stack_of(stack.spec).contents.defaults.adapts_containers
     return has_defaults and spec.health_check.start_period_s == START_PERIOD_S and not options.own_start_period
+
+
+def _is_awaited_job(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
+    """Whether the stack's deploy is unfinished, and has a service that waits for this one to complete."""
+    if stack is None or stack.fault or not spec.restart.may_complete:
+        return False
+    deploy = current_deploy(stack)
+    return not (deploy.succeeded or deploy.failed) and origin_of(spec).service in stack_of(stack.spec).contents.awaited
 
 
 def _for_stack(desired: Desired, spec: WorkloadSpec) -> Desired:

@@ -1,0 +1,60 @@
+"""A release waits for nothing but its work. No client polls here, as in a deploy from git."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+import pytest
+
+from tests.sim.stack_files import service
+from tests.sim.stacks.test_stack_deploys import HEALTHY_DB, MIGRATED, Shop, play
+
+
+async def seconds_until(it: Shop, condition: Callable[[], object]) -> float:
+    for step in range(1200):
+        if condition():
+            return step * 0.05
+        await it.sim.clock.sleep(0.05)
+    pytest.fail("that has not happened in a minute")
+
+
+async def migrating(it: Shop, image: str, *, has_job_mode: bool = False) -> None:
+    """Send a release, and return once its migration runs."""
+    migrate = service("migrate", image, HEALTHY_DB, job=True)
+    if has_job_mode:
+        mode = {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}
+        migrate = replace(migrate, body={**migrate.body, "Mode": mode})
+    await it.send(service("db"), migrate, service("web", image, MIGRATED))
+    await seconds_until(it, lambda: "migrate" in it.images())
+    job = it.swarm.services.named("shop_migrate")
+    await seconds_until(it, lambda: any(task.state == "running" for task in job.tasks))
+
+
+@pytest.mark.parametrize(
+    ("has_job_mode", "takes_s", "delay_max_s"), [(False, 1.1, 0.4), (True, 1.1, 0.4), (False, 17, 1.2)]
+)
+def test_a_service_follows_its_migration_at_once(has_job_mode: bool, takes_s: float, delay_max_s: float) -> None:
+    async def release(it: Shop, image: str) -> None:
+        await migrating(it, image, has_job_mode=has_job_mode)
+        await it.sim.clock.sleep(takes_s)
+        assert it.images().get("web") != image
+        it.swarm.services.end("shop_migrate", 0 if has_job_mode else 1, 0)
+        assert await seconds_until(it, lambda: it.images().get("web") == image) <= delay_max_s
+        await it.sim.converged(60)
+
+    async def steps(it: Shop) -> None:
+        await release(it, "web:1")
+        await release(it, "web:2")
+
+    play(steps, overview=False)
+
+
+def test_a_migration_that_was_shut_down_starts_no_service() -> None:
+    async def steps(it: Shop) -> None:
+        await migrating(it, "web:1")
+        it.swarm.services.end("shop_migrate", 1, 0)
+        [task] = it.swarm.services.named("shop_migrate").tasks
+        task.state = "shutdown"  # Swarm reports no error if a program answers SIGTERM with exit code 0
+        assert "the Swarm stopped it" in await it.message("DeployFailed")
+        assert "web" not in it.images()
+
+    play(steps, overview=False)
