@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.sim.stack_files import service
+from skep.model.stack import Dependency
+from tests.sim.stack_files import SHOP, service
 from tests.sim.stacks.test_stack_deploys import HEALTHY_DB, MIGRATED, Shop, play
 
 
@@ -56,5 +57,32 @@ def test_a_migration_that_was_shut_down_starts_no_service() -> None:
         task.state = "shutdown"  # Swarm reports no error if a program answers SIGTERM with exit code 0
         assert "the Swarm stopped it" in await it.message("DeployFailed")
         assert "web" not in it.images()
+
+    play(steps, overview=False)
+
+
+@pytest.mark.parametrize(
+    ("case", "turns"),
+    [
+        ("steady", ["api, db, web"]),
+        ("tags may move", ["db", "api", "web"]),
+        ("db changes", ["db"]),
+        ("db has died unseen", ["db"]),
+    ],
+)
+def test_only_steady_services_take_no_turn_of_their_own(case: str, turns: list[str]) -> None:
+    async def steps(it: Shop) -> None:
+        api = service("api", "web:1", HEALTHY_DB)
+        after_api = Dependency("api", "healthy")
+        resolve = "always" if case == "tags may move" else "changed"
+        await it.deploy(service("db"), api, service("web", "web:1", after_api), resolve_image=resolve)
+        await it.view()
+        if case == "db has died unseen":
+            await it.sim.clock.sleep(3)
+            it.swarm.services.end("shop_db", 1, 1)
+        db = service("db", "web:2" if case == "db changes" else "web:1")
+        await it.deploy(db, api, service("web", "web:2", after_api), resolve_image=resolve)
+        told = [event.message for event in await it.core.status.events(0, 0, str(SHOP)) if event.reason == "Deploying"]
+        assert told[3 : 3 + len(turns)] == [f"generation 2: {names}" for names in turns]
 
     play(steps, overview=False)

@@ -132,6 +132,11 @@ def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, .
     return record.conditions if record.observed_generation == document.generation else ()
 
 
+def _resolves_tags(document: SpecDocument) -> bool:
+    """Whether the stack's newest deploy also looks up the tags that it does not change."""
+    return stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
+
+
 def _is_untried(workload: SpecDocument, record: Record) -> bool:
     """Whether the workload is stopped, and its newest template has never run, or has yet to run again."""
     if workload.fault or not stopped_by(workload):
@@ -403,6 +408,7 @@ class StackReconciler:
             backup_note=saved_note(deploy),
             jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),
+            keeps_images=not (_resolves_tags(document) or deploy.images or deploy.restores or deploy.reruns),
             vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
@@ -502,7 +508,6 @@ class StackReconciler:
         spec = wanted_workloads(document.spec, cluster)[service]
         deploy = current_deploy(document)
         image = next((one for one in deploy.images if one.service == service), None)
-        resolves = stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
         before = await self._catalog.get(spec.key)
         after = await self._catalog.write(
             spec.key,
@@ -511,7 +516,7 @@ class StackReconciler:
             uid=f"{self._rng.getrandbits(64):016x}",
             adopt=adopts(document) or (document.adopt and before is not None),
             again=True,
-            resolve=image is not None or (resolves and not deploy.restores),
+            resolve=image is not None or (_resolves_tags(document) and not deploy.restores),
             owner=StackOwner(document.key.name, document.generation, image, created_in),
             rerun=service in deploy.reruns,
             stopped=document.stopped,

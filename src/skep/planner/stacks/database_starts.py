@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from skep.model.database_images import server_in
 from skep.model.spec import WorkloadSpec
-from skep.planner.stacks.deploy import StackFacts
+from skep.planner.stacks.deploy import StackFacts, is_steady
 from skep.planner.volumes.databases import possible_database_volumes
 
 INIT_S = 30 * 60.0
@@ -26,6 +26,7 @@ def awaited_databases(facts: StackFacts, specs: Mapping[str, WorkloadSpec]) -> s
     """The healthy databases that a service of this deploy still waits for. Services go by their short names."""
     reached = [service for service in facts.services if service.generation == facts.generation]
     healthy = {service.name for service in reached if service.view and service.view.converged and not service.stop}
+    healthy |= {service.name for service in facts.services if is_steady(facts, service)}
     waiting = (service for service in facts.services if service.declared and service.generation != facts.generation)
     return {
         dependency.service

@@ -35,6 +35,9 @@ TOLERATED_S = {
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
 
+STEADY_AGE_S = 2.0
+"""The age up to which an observation from before a service's turn shows that it is ready."""
+
 _KILLED = "an old container was killed: handle SIGTERM, or raise `stop_grace_period`"
 _MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
@@ -177,6 +180,7 @@ class StackFacts:
     backup_note: names the backup from before the release, or says that there is none.
     jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
+    keeps_images: the deploy looks up no tag and restores no digest, so an unchanged service keeps its containers.
     """
 
     generation: int
@@ -200,6 +204,7 @@ class StackFacts:
     jobs_note: str = ""
     trial: Trial = Trial()
     closed_databases: frozenset[str] = frozenset()
+    keeps_images: bool = False
 
     @property
     def awaits_start(self) -> bool:
@@ -239,8 +244,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     is_up = all(status.state in _AT_REST for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s, is_blameless)
-    unreached = (service for service in facts.services if states[service.name].state is ServiceState.WAITING)
-    waits = {service.name: _awaited(facts, service, rollouts) for service in unreached}
+    waits = _waits(facts, rollouts, wall_s)
     states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
     plan = StackPlan(states, ready=ready, failure=failure, is_blameless=is_blameless)
     is_paused = facts.paused and not facts.removed
@@ -408,6 +412,33 @@ def _replicas_are(count: int, total: int) -> str:
 
 
 # --- Order
+
+
+def is_steady(facts: StackFacts, service: ServiceFacts) -> bool:
+    """Whether the service was just seen running, and its turn in this deploy changes none of its containers."""
+    view = service.view
+    if view is None or not (facts.keeps_images and service.unchanged and view.converged):
+        return False
+    is_idle = service.stop or view.completed or not view.current
+    has_drift = any(condition.type is ConditionType.DRIFTED for condition in view.conditions)
+    return 0 <= view.observed_age_s <= STEADY_AGE_S and not (is_idle or has_drift or view.paused)
+
+
+def _waits(facts: StackFacts, rollouts: Mapping[str, ServiceStatus], wall_s: float) -> dict[str, str]:
+    """Describe what each unreached service waits for. A steady one takes its turn together with its dependants."""
+    unreached = [service for service in facts.services if rollouts[service.name].state is ServiceState.WAITING]
+    steady = {
+        service.name: _reached_status(facts, service, service.view, wall_s)
+        for service in unreached
+        if service.view and is_steady(facts, service)
+    }
+    states = dict(rollouts)
+    while True:
+        waits = {service.name: _awaited(facts, service, states) for service in unreached}
+        passing = [name for name, status in steady.items() if status.state is ServiceState.READY and not waits[name]]
+        if not passing:
+            return waits
+        states |= {name: steady.pop(name) for name in passing}
 
 
 def _awaited(facts: StackFacts, service: ServiceFacts, states: Mapping[str, ServiceStatus]) -> str:
