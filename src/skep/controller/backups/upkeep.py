@@ -16,9 +16,11 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.stack_history import is_deploy_open
 from skep.model.restic import JobFailure, Order, Outcome, Repository
 from skep.model.saved_builds import BuildBackupRecord
 from skep.model.sets import StackTransfer, StackTransferRecord
+from skep.model.spec import Key, Kind
 from skep.model.transfers import Transfer, TransferRecord
 from skep.model.upkeep import Chore, UpkeepRecord
 from skep.planner.backups import upkeep
@@ -32,6 +34,9 @@ from skep.system.logs import log
 
 YIELD_MAX_S = 6 * 3600.0
 """The longest time that upkeep waits for the repository's transfers, whose outages its lock would lengthen."""
+
+DEPLOY_MAX_S = 600.0
+"""The longest time that upkeep then waits for deploys. One that never ends must not let the repository fill up."""
 
 
 class Upkeep:
@@ -63,6 +68,8 @@ class Upkeep:
         """By repository, the change that stores the outcome of its last job, until that has succeeded."""
         self._yielding_s: dict[str, float] = {}
         """By repository, the monotonic time since which its due upkeep has waited for transfers."""
+        self._deferred_s: dict[str, float] = {}
+        """The same for its wait for deploys."""
         self._failed_s: dict[str, float] = {}
         """By repository, the monotonic time at which a task last failed."""
         self._working: set[str] = set()
@@ -82,14 +89,15 @@ class Upkeep:
     def has_turn(self, name: str) -> bool:
         """Whether the repository's frequent backups must not start, because its upkeep runs or is about to.
 
-        They go on while it waits for a long transfer. They also go on after a failure: a killed job's lock blocks
-        each retry for half an hour, and blocks no backup.
+        They go on while it waits for a long transfer or a deploy. They also go on after a failure: a killed job's lock
+        blocks each retry for half an hour, and blocks no backup.
         """
         if self._clock.monotonic_s() - self._failed_s.get(name, -math.inf) < frequent.BRIEF_S:
             return False
         if name in self._working:
             return True
-        if name not in self._yielding_s:
+        is_deferred = self._clock.monotonic_s() < self._deferred_s.get(name, -math.inf) + DEPLOY_MAX_S
+        if is_deferred or name not in self._yielding_s:
             return False
         has_rival = any(use.repository == name and not use.is_frequent for use in self._records.in_use())
         active = (record.active for record in self._stacks.all() if record.active and record.active.repository == name)
@@ -127,8 +135,14 @@ class Upkeep:
         task = upkeep.next_task(repository, excused, uses, now_s)
         if task is None or task.due_s > now_s:
             self._yielding_s.pop(name, None)
+            self._deferred_s.pop(name, None)
             return task.due_s if task else math.inf
-        if self._is_busy(name) and (left_s := self._yield_left_s(name)) > 0:
+        is_deploying = await self._is_deploying(covered)
+        if not is_deploying:
+            self._deferred_s.pop(name, None)
+        if self._is_busy(name) and (left_s := self._left_s(self._yielding_s, name, YIELD_MAX_S)) > 0:
+            return now_s + left_s
+        if is_deploying and (left_s := self._left_s(self._deferred_s, name, DEPLOY_MAX_S)) > 0:
             return now_s + left_s
         self._working.add(name)
         await self._do(repository, record, task)
@@ -153,10 +167,16 @@ class Upkeep:
         records: list[TransferRecord | StackTransferRecord] = [*self._records.all(), *self._stacks.all()]
         return any(record.active and record.active.repository == name for record in records)
 
-    def _yield_left_s(self, name: str) -> float:
-        """How much longer the due upkeep may wait for transfers. The first call begins that wait."""
+    async def _is_deploying(self, covered: Sequence[Covered]) -> bool:
+        """Whether one of these stacks is deploying. Its backup makes retention due just as its migration starts."""
+        keys = (Key(Kind.STACK, user.name) for user in covered if isinstance(user, CoveredStack))
+        documents = [await self._retentions.catalog.get(key) for key in keys]
+        return any(document and is_deploy_open(document) for document in documents)
+
+    def _left_s(self, began_s: dict[str, float], name: str, limit_s: float) -> float:
+        """How much longer one of the repository's waits may last. The first call notes its start in `began_s`."""
         now_s = self._clock.monotonic_s()
-        return self._yielding_s.setdefault(name, now_s) + YIELD_MAX_S - now_s
+        return began_s.setdefault(name, now_s) + limit_s - now_s
 
     async def _do(self, repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> None:
         """Run the jobs of a task, and store and announce the outcome. The first failure stands for all."""
