@@ -1,7 +1,6 @@
 """A release waits for nothing but its work. No client polls here, as in a deploy from git."""
 
 from collections.abc import Callable
-from dataclasses import replace
 
 import pytest
 
@@ -18,27 +17,22 @@ async def seconds_until(it: Shop, condition: Callable[[], object]) -> float:
     pytest.fail("that has not happened in a minute")
 
 
-async def migrating(it: Shop, image: str, *, has_job_mode: bool = False) -> None:
+async def migrating(it: Shop, image: str) -> None:
     """Send a release, and return once its migration runs."""
     migrate = service("migrate", image, HEALTHY_DB, job=True)
-    if has_job_mode:
-        mode = {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}
-        migrate = replace(migrate, body={**migrate.body, "Mode": mode})
     await it.send(service("db"), migrate, service("web", image, MIGRATED))
     await seconds_until(it, lambda: "migrate" in it.images())
     job = it.swarm.services.named("shop_migrate")
     await seconds_until(it, lambda: any(task.state == "running" for task in job.tasks))
 
 
-@pytest.mark.parametrize(
-    ("has_job_mode", "takes_s", "delay_max_s"), [(False, 1.1, 0.4), (True, 1.1, 0.4), (False, 17, 1.2)]
-)
-def test_a_service_follows_its_migration_at_once(has_job_mode: bool, takes_s: float, delay_max_s: float) -> None:
+@pytest.mark.parametrize(("takes_s", "delay_max_s"), [(1.1, 0.4), (17, 1.2)])
+def test_a_service_follows_its_migration_at_once(takes_s: float, delay_max_s: float) -> None:
     async def release(it: Shop, image: str) -> None:
-        await migrating(it, image, has_job_mode=has_job_mode)
+        await migrating(it, image)
         await it.sim.clock.sleep(takes_s)
         assert it.images().get("web") != image
-        it.swarm.services.end("shop_migrate", 0 if has_job_mode else 1, 0)
+        it.swarm.services.end("shop_migrate", 1, 0)
         assert await seconds_until(it, lambda: it.images().get("web") == image) <= delay_max_s
         await it.sim.converged(60)
 

@@ -258,8 +258,7 @@ class Builds:
             self._hurry(cluster, builds)
         spread = await self._look_for(cluster, builds)
         views = [build_view(spread.for_tasks(build), build) for build in sorted(builds)]
-        owned = await OwnedWorkloads(self.parts.catalog).of(document.key.name)
-        new = set() if current_deploy(document).restores else builds.difference(*map(builds_of, owned.values()))
+        new = await self._new_builds(document)
         failures = [
             view.message
             for view in views
@@ -272,6 +271,19 @@ class Builds:
             self.alarm.ring()
             return Gated("; ".join(copying))
         return OPEN
+
+    async def _new_builds(self, document: SpecDocument) -> set[str]:
+        """The deploy's builds that none of the stack's services has yet. A rollback has none."""
+        if current_deploy(document).restores:
+            return set()
+        owned = await OwnedWorkloads(self.parts.catalog).of(document.key.name)
+        return builds_of(document).difference(*map(builds_of, owned.values()))
+
+    async def lacks_only_new(self, document: SpecDocument, cluster: str) -> bool:
+        """Whether the nodes were last seen with all builds that the deploy keeps. A dump may run one of those."""
+        spread = self.spread(cluster)
+        kept = builds_of(document) - await self._new_builds(document)
+        return not any(spread.for_tasks(build).lacking(build) for build in kept)
 
     # --- Ages
 

@@ -153,13 +153,13 @@ def _connect_deploy_gates(features: Features) -> None:
     core = features.core
     gates = features.objects.stack_gates
     sets = features.sets.transfers
-    gates.append(core.builds.gate)  # the copies of builds, which dumps and restores may run too
+    release_backups = ReleaseBackups(
+        features.objects.stacks, features.backups.policies, sets, core.pins.transfers, core.builds, core.clock
+    )
     gates.append(features.objects.trials.gate)  # the domains that answer, before a backup stops any
+    gates.append(release_backups.copies_gate)  # the copies of builds, which dumps and restores may run too
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore
-    release_backups = ReleaseBackups(
-        features.objects.stacks, features.backups.policies, sets, core.pins.transfers, core.clock
-    )
     gates.append(release_backups.gate)  # the backup before a release
     gates.append(sets.gate)  # a running dump or restore
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from skep.controller.backups.policies import Policies
+from skep.controller.builds.builds import Builds
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.stack_history import current_deploy, policy_of
@@ -23,6 +24,8 @@ from skep.model.transfers import TransferState
 from skep.planner.stacks.before_release import (
     AFTER_FAILURE,
     backup_for,
+    is_outlasted,
+    may_back_up_early,
     release_id,
     way_past,
     why_skipped,
@@ -45,9 +48,35 @@ class ReleaseBackups:
     policies: Policies
     transfers: StackTransfers
     volumes: TransferRecords
+    builds: Builds
     clock: Clock
     _passed: dict[str, str] = field(default_factory=dict)
     """By stack, the last deploy that needed no set. A later gate may hold it, and registries limit their lookups."""
+    _copying: dict[str, tuple[str, float]] = field(default_factory=dict)
+    """By stack, the last deploy that has waited for copies of builds, and the wall time at which it last did."""
+
+    async def copies_gate(self, document: SpecDocument, cluster: str) -> Gated:
+        """Implements `reconciler.Gate`: wait for the copies of builds, and begin the deploy's backup meanwhile."""
+        gated = await self.builds.gate(document, cluster)
+        if not gated.hold:
+            return gated
+        stack = document.key.name
+        release = release_id(document.history[0])
+        last_release, _ = self._copying.get(stack, ("", 0.0))
+        self._copying[stack] = release, self.clock.wall_s()
+        may_begin = last_release != release and may_back_up_early(policy_of(document), document.history)
+        if may_begin and await self.builds.lacks_only_new(document, cluster):
+            await self._begin_early(document)
+        return gated
+
+    async def _begin_early(self, document: SpecDocument) -> None:
+        """Start the backup, if the deploy needs one. Only `gate` judges the result, and repeats a failed start."""
+        deploy = current_deploy(document)
+        if deploy.backup_due or deploy.restores or self._own_backup(document):
+            return
+        if await self._wants_set(document, follows_failure=False):
+            document = await self._store(document, replace(deploy, backup_due=True, why_no_backup=""))
+            await self._start(document, follows_failure=False)
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Implements `reconciler.Gate`: decide whether the deploy needs a set, and stay closed until it has one."""
@@ -82,7 +111,10 @@ class ReleaseBackups:
         return deploy.backup_due or await self.requests.needs_set(document)
 
     def _own_backup(self, document: SpecDocument) -> StackTransfer | None:
-        return backup_for(document.history[0], self.transfers.records.of(document.key.name), self.clock.wall_s())
+        backup = backup_for(document.history[0], self.transfers.records.of(document.key.name), self.clock.wall_s())
+        _, copying_s = self._copying.get(document.key.name, ("", 0.0))
+        is_past = copying_s <= self.clock.wall_s()  # after a clock was set back, no new backup would be late enough
+        return None if backup and is_past and is_outlasted(backup, copying_s) else backup
 
     async def _store(self, document: SpecDocument, deploy: Deploy) -> SpecDocument:
         return await self.requests.catalog.set_deploy(document, deploy, self.volumes.term)

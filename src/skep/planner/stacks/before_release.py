@@ -28,6 +28,9 @@ AFTER_FAILURE = "the last release has not succeeded"
 FRESH_S = 900.0
 """A deploy that was paused or interrupted for longer after its backup takes another."""
 
+AHEAD_OF_COPIES_S = 30.0
+"""If the copies of builds outlast a backup by more, the deploy takes another, since a restore would lose that time."""
+
 
 def changed_images(
     plans: Sequence[ServicePlanView], wanted: Sequence[WorkloadSpec], stored: Mapping[str, WorkloadSpec]
@@ -143,6 +146,21 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
         return None
     is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
     return last if is_inherited or (own and own.id == last.id) else None
+
+
+def may_back_up_early(policy: StackPolicy | None, history: Sequence[Revision]) -> bool:
+    """Whether the newest deploy's backup may run beside the copies of its builds.
+
+    The copies may fail or take long, so it must stop no service. After an unfinished deploy, a restore may come first.
+    """
+    if policy is None or not policy.before_release or policy.before_release is True:
+        return False
+    return any(revision.deploy and revision.deploy.succeeded for revision in history[1:2])
+
+
+def is_outlasted(backup: StackTransfer, copying_s: float) -> bool:
+    """Whether a good backup is too old for a deploy whose builds were still being copied at this wall time."""
+    return backup.state is TransferState.SUCCEEDED and copying_s - backup.ended_s > AHEAD_OF_COPIES_S
 
 
 def why_skipped(deploy: Deploy, backup: StackTransfer | None, *, follows_failure: bool) -> str:
