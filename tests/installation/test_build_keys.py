@@ -180,3 +180,12 @@ def test_private_files_in_an_image_get_a_warning(
 def test_a_built_database_reads_only_the_files_of_the_same_build(name: str) -> None:
     assert can_read(image_of(name, "b1"), image_of(name, "b1"))
     assert not can_read(image_of(name, "b2"), image_of(name, "b1"))
+
+
+def test_due_services_with_equal_keys_share_one_target(secrets: Secrets) -> None:
+    equal = "".join(f"  {name}: {{build: ../../../shop}}\n" for name in ("undue", "web", "worker"))
+    write(FILE, f"services:\n{equal}  other: {{build: {{context: ../../../shop, args: [A=b]}}}}")
+    bake = Bake(secrets.folder.path, read(secrets).stack.builds)
+    services = YAML(typ="safe").load(bake.file({"web": "web:2", "worker": "worker:2", "other": "other:2"}))["services"]
+    tags = {name: service["build"]["tags"] for name, service in services.items() if "tags" in service["build"]}
+    assert tags == {"web": ["web:2", "worker:2"]}

@@ -59,3 +59,14 @@ async def test_any_text_reaches_the_image(
     [image] = json.loads(host_engine.docker("inspect", "baked:1"))
     host_engine.docker("rmi", "baked:1")
     assert image["Config"]["Labels"] == {**labels, "text": text}
+
+
+async def test_equal_builds_run_once_and_get_all_names(
+    context: Path, host_engine: HostEngine, capfd: pytest.CaptureFixture[str]
+) -> None:
+    images = {"web": "baked-web:1", "worker": "baked-worker:1"}
+    await bake_of(context, {}, *images).run(Path(host_engine.endpoint.removeprefix("unix://")), images)
+    web, worker = json.loads(host_engine.docker("inspect", *images.values()))
+    host_engine.docker("rmi", *images.values())
+    assert web["Id"] == worker["Id"]
+    assert "[worker" not in capfd.readouterr().err

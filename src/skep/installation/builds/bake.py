@@ -95,7 +95,7 @@ class Bake:
 
     async def run(self, engine: Path, images: Mapping[str, str]) -> None:
         """Build these services as these images, on the Engine at this socket. Raises RejectedError."""
-        targets = [service.replace(".", "_") for service in images]  # as bake names them
+        targets = [service.replace(".", "_") for service in self._targets(images)]  # as bake names them
         entitlements, variables = await asyncio.gather(
             asyncio.to_thread(self._entitlements, images),
             asyncio.to_thread(_engine_variables, engine),  # this loop serves the socket
@@ -132,16 +132,31 @@ class Bake:
         A file that is to be built needs a `scratch` folder, for the Dockerfiles of builds with secrets.
         The file must not be JSON. After an error in it, bake would read it in its own format, and find no target.
         """
-        services = {
+        services: dict[str, dict[str, Any]] = {
             build.service: {"image": images.get(build.service, build.image), "build": self._keys(build, scratch)}
             for build in self._builds
         }
+        for service, names in self._targets(images).items():
+            if len(names) > 1:
+                services[service]["build"]["tags"] = names
         secrets = {key: {"environment": variable} for key, variable in self._variables.items()}
         writer = YAML()
         writer.width = sys.maxsize
         content = io.BytesIO()
         writer.dump(_literal({"name": "skep", "services": services, "secrets": secrets}), content)
         return content.getvalue()
+
+    def _targets(self, images: Mapping[str, str]) -> dict[str, list[str]]:
+        """The services that bake builds, each with the images of all that have the same keys and secrets.
+
+        A server, its worker and its migration usually do. Each target would cost its own connections to the builder.
+        """
+        due = [build for build in self._builds if build.service in images]
+        targets: dict[str, list[str]] = {}
+        for build in due:
+            first = next(other for other in due if (other.keys, other.secrets) == (build.keys, build.secrets))
+            targets.setdefault(first.service, []).append(images[build.service])
+        return targets
 
     def _keys(self, build: ServiceBuild, scratch: Path | None) -> dict[str, Any]:
         """A build's keys, with absolute paths."""

@@ -313,7 +313,8 @@ class FolderBuilder:
             ids = await host.image_ids([*images.values(), *(due.build.image for due in due_now)])
             if absent := [name for name, image in images.items() if image not in ids]:
                 raise RejectedError(f"{host.address} does not have the image of {', '.join(absent)} after its build")
-            checked = {name for name, image in images.items() if await host.has_health_check(image)}
+            distinct = {ids[image]: image for image in images.values()}
+            checked = {id for id, image in distinct.items() if await host.has_health_check(image)}
         except SkepError as error:
             if self._restores:
                 raise  # the other stacks go on
@@ -338,7 +339,7 @@ class FolderBuilder:
             record = await self._settle(host, due, new, is_same=is_same)
             if not is_same:
                 self.new_images.add(image_of(build.name, record.tag))
-            records[build.name] = due.kept or replace(record, healthcheck=build.name in checked)
+            records[build.name] = due.kept or replace(record, healthcheck=ids[images[build.name]] in checked)
         if has_recorded := self._records.add(records):
             self._on_recorded()
         return has_recorded or any(due.kept for due in due_now)
