@@ -34,6 +34,7 @@ class Stage:
     base: the image at the root of its `FROM` lines.
     workdir: empty if it is that of the base image.
     inputs: the patterns that reach it from the context, also through other stages and the mounts of a `RUN`.
+    has_check: it declares a health check.
     """
 
     base: str = ""
@@ -45,6 +46,7 @@ class Stage:
     inputs: tuple[str, ...] = ()
     entrypoint: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
+    has_check: bool = False
 
 
 def read_stage(text: str, target: str = "", arguments: Mapping[str, str] | None = None) -> Stage:
@@ -129,6 +131,8 @@ def _after(stage: Stage, instruction: str, words: Sequence[str], stages: Mapping
             stage = replace(stage, entrypoint=tuple(words))
         case "CMD":
             stage = replace(stage, command=tuple(words))
+        case "HEALTHCHECK":
+            stage = replace(stage, has_check=words[0].upper() != "NONE")
         case "COPY" | "ADD" if copy := _copy(words, stage.workdir):
             inputs = _inputs(copy.origin, copy.sources, stages)
             stage = replace(stage, copies=(*stage.copies, copy), inputs=_joined(stage.inputs, inputs))

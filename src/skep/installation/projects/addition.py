@@ -7,7 +7,7 @@ from pathlib import Path
 
 from skep.installation.copies import NO_VERSION, version_of
 from skep.installation.hidden_code import with_hidden_code_warnings
-from skep.installation.projects.containers import find_containers
+from skep.installation.projects.containers import Container, find_containers
 from skep.installation.projects.database_signs import server_folder
 from skep.installation.projects.decisions import Decisions, decide, take_decisions
 from skep.installation.projects.differences import gap_warnings, stack_warnings
@@ -30,6 +30,9 @@ from skep.specs.stack_service import workload_of
 DUMP_INTERVAL = "15m"
 FILES_INTERVAL = "1h"
 """The `every` of a stack with a dump, and of one with only files. A backup of changed files freezes their writers."""
+
+START_INTERVAL = "250ms"
+"""The pause between the first health checks of the service with the domain. It gets no visitor until one passes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     draft = make_draft(decisions, destination, Previous())
     if route := decisions.route:
         draft.own_section("services", route.service, EXTENSION).update(domain=answers.domain, port=route.port)
+        _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
     if len(destination.repositories) == 1:
         _add_backup(draft, decisions, destination)
     # A fresh draft hides only the code that was dropped on purpose.
@@ -116,6 +120,12 @@ def _correct_builds(draft: Draft, directory: str) -> None:
 
 def _is_relative(location: str) -> bool:
     return bool(location) and is_path(location) and not location.startswith(("/", "~"))
+
+
+def _check_start_often(draft: Draft, container: Container) -> None:
+    """Give a health check START_INTERVAL in the user's file. In the generated one, an update would restart services."""
+    if container.has_check and "start_interval" not in container.service.section("healthcheck"):
+        draft.own_section("services", container.name, "healthcheck")["start_interval"] = START_INTERVAL
 
 
 def _add_backup(draft: Draft, decisions: Decisions, destination: Destination) -> None:

@@ -67,6 +67,14 @@ class Container:
         kept = (target for target, is_kept in self.mounts.items() if is_kept and target not in self.added)
         return any(not any(is_within(target, folder) for folder in _SYSTEM_FOLDERS) for target in kept)
 
+    @property
+    def has_check(self) -> bool:
+        """Whether it has a health check, as far as the project shows."""
+        check = self.service.section("healthcheck")
+        if check.get("disable"):
+            return False
+        return bool(check["test"][0] != "NONE") if check.get("test") else self.stage.has_check
+
     def keeps(self, path: str, anonymous: str = "") -> bool:
         """Whether the innermost mount around an absolute path keeps it. `anonymous` is a `VOLUME` of its image."""
         mounts = {anonymous: False, **self.mounts}
