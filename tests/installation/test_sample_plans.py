@@ -31,7 +31,7 @@ def test_only_the_first_deploy_ends_its_plan_with_samples(
         preview = release_of(Mock(laptop=shop.laptop), StackOptions(is_short=is_short)).preview([])
         terminal = (ShortTerminal if is_short else Terminal)(is_confirmed=True)
         capsys.readouterr()
-        terminal.show({"Builds": ["a build"], **preview.sections}, [])
+        terminal.show({"Builds": ["a build"], **preview.describe()}, [])
         return capsys.readouterr().out.splitlines()
 
     *others, heading, last = plan(1)

@@ -69,13 +69,13 @@ class Shop:
         self.laptop.run(fill())
 
     def plan(self, version: str, **flags: Any) -> list[str]:
-        return [*self._command(version, **flags).preview([]).sections["Stacks"]]
+        return [*self._command(version, **flags).preview([]).describe()["Stacks"]]
 
     def deploy(self, version: str, **flags: Any) -> list[str]:
         """Commit and release a version, and return the screen without its times and IDs."""
         release = self._command(version, **flags)
         with redirect_stdout(StringIO()) as screen, redirect_stderr(screen):
-            print(*release.preview([]).sections["Stacks"], "Go ahead?", sep="\n")
+            print(*release.preview([]).describe()["Stacks"], "Go ahead?", sep="\n")
             self._build(release, version)
             try:
                 release.deliver(lambda: None)

@@ -1,18 +1,36 @@
 """Runs `skep deploy`: an install's lock, serial, builds and stacks, without its steps on the hosts."""
 
-from collections.abc import Callable, Sequence
+import asyncio
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Protocol
 
 from skep.installation.folder import Folder
+from skep.installation.hosts.host import Host
 from skep.installation.lock_wait import visit_in_turn
 from skep.installation.serial import record_change, record_unless_published, require_lock, stamp_hosts
 from skep.installation.surroundings import Builder, Connect, Console, Preview
 from skep.installation.visit import HostVisit
-from skep.model.errors import RefusedError
+from skep.model.errors import RefusedError, SkepError
 from skep.planner.installation.deploy import deploy_refusals, deploy_warnings, serial_refusal, serving
 from skep.planner.installation.survey import Consent, InstallationSurvey, Wanted
 from skep.specs.endpoints import SshTarget
+
+Sections = Mapping[str, Sequence[str]]
+"""The lines of a plan, by heading."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReleasePlan:
+    """A comparison of the stacks with the store, which has all that decides about a deploy.
+
+    describe: asks the leader for the further lines of the plan. It blocks, refuses nothing, and may run on any thread.
+    """
+
+    preview: Preview
+    describe: Callable[[], Sections]
 
 
 class Release(Protocol):
@@ -21,7 +39,7 @@ class Release(Protocol):
     def begin_login(self, server: SshTarget) -> None:
         """Start the login to a server, which the later calls then prefer. Neither waits nor raises."""
 
-    def preview(self, servers: Sequence[SshTarget]) -> Preview:
+    def preview(self, servers: Sequence[SshTarget]) -> ReleasePlan:
         """Compare the stacks with the store. Raises a SkepError if the servers need an install first."""
 
     def deliver(self, require_lock: Callable[[], None]) -> None:
@@ -33,6 +51,7 @@ class Deployer:
     """One run of `skep deploy`. `holder` names it in the lock, which a dry run does not take.
 
     With `records_on_servers`, the serial guards only the folder's files, so the preview decides whether it counts.
+    A deploy that `is_confirmed` asks no question, so its build does not wait for the text of its plan.
     """
 
     folder: Folder
@@ -43,6 +62,7 @@ class Deployer:
     console: Console
     holder: str
     records_on_servers: bool = False
+    is_confirmed: bool = False
 
     async def run(self, consent: Consent, *, is_dry: bool = False) -> bool:
         """Build and deploy, and return whether there was work to do. Raises as `Release.deliver` does."""
@@ -56,24 +76,54 @@ class Deployer:
         )
         async with visit:
             survey = await self._survey(visit, consent)
-            preview = self.release.preview([visit.targets[host.address] for host in serving(survey)])
+            plan = self.release.preview([visit.targets[host.address] for host in serving(survey)])
+            preview = plan.preview
             if not preview.is_code_only:
                 _refuse(serial_refusal(survey))
             usable = [host for host in visit.own if host.has_engine]
             builds = await self.builder.plan(usable, visit.hosts, needs_all=False)
-            self.console.show({"Builds": builds.lines, **preview.sections}, list(deploy_warnings(survey)))
-            has_work = preview.content_differs or bool(builds.builder)
-            if is_dry:
-                return has_work
-            if has_work:
-                self.console.confirm()
-            preview.write_records()
-            has_built = bool(builds.builder) and await self.builder.build(visit.hosts[builds.builder])
+
+            def show(stacks: Sections) -> None:
+                self.console.show({"Builds": builds.lines, **preview.sections, **stacks}, list(deploy_warnings(survey)))
+
+            if self.is_confirmed and builds.builder and not is_dry:
+                preview.write_records()
+                has_built = await self._build_beside(plan, show, visit.hosts[builds.builder])
+            else:
+                show(plan.describe())
+                has_work = preview.content_differs or bool(builds.builder)
+                if is_dry:
+                    return has_work
+                if has_work:
+                    self.console.confirm()
+                preview.write_records()
+                has_built = bool(builds.builder) and await self.builder.build(visit.hosts[builds.builder])
             has_changes = has_built or preview.content_differs
             if has_changes and not preview.is_code_only:  # a needless stamp would outdate all other copies
                 await self._stamp(visit, preview)
             self.release.deliver(lambda: require_lock(visit.hosts[host.address] for host in visit.own))
         return has_changes
+
+    async def _build_beside(self, plan: ReleasePlan, show: Callable[[Sections], None], host: Host) -> bool:
+        """Like `Builder.build`, and `show` the plan as soon as it is described."""
+        described = _in_background(plan.describe)
+
+        async def show_plan() -> None:
+            sections = await described
+            self.console.end_progress(())
+            show(sections)
+
+        showing = asyncio.create_task(show_plan())
+        try:
+            has_built = await self.builder.build(host)
+        except SkepError:
+            await showing  # a warning may explain the failure, such as that of an empty submodule
+            raise
+        else:
+            await showing
+        finally:
+            showing.cancel()
+        return has_built
 
     async def _survey(self, visit: HostVisit, consent: Consent) -> InstallationSurvey:
         """Wait for the locks, and read the stamps. Raises RefusedError if this folder must not deploy."""
@@ -92,6 +142,21 @@ class Deployer:
         else:
             stamp = record_change(self.folder, self.folder.marker, visit.own, version, preview)
         await stamp_hosts(self.folder, (visit.hosts[host.address] for host in visit.own), stamp)
+
+
+def _in_background(describe: Callable[[], Sections]) -> asyncio.Future[Sections]:
+    """Call on a thread, since the loop serves the builder's socket. Ctrl-C would wait for `asyncio.to_thread`."""
+    result: Future[Sections] = Future()
+    result.set_running_or_notify_cancel()
+
+    def call() -> None:
+        try:
+            result.set_result(describe())
+        except Exception as error:
+            result.set_exception(error)
+
+    threading.Thread(target=call, daemon=True).start()
+    return asyncio.wrap_future(result)
 
 
 def _refuse(reasons: Sequence[str]) -> None:

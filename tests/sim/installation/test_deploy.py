@@ -52,7 +52,7 @@ def deploy(roads: Roads, *names: str, settings: FolderSettings = SETTINGS) -> Re
     release = release_of(roads, options, settings)
     plan = ""
     try:
-        plan = "\n".join(release.preview([]).sections["Stacks"])
+        plan = "\n".join(release.preview([]).describe()["Stacks"])
         release.deliver(lambda: None)
     except CommandError as error:
         return Result(False, f"{plan}\n{error}")

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from skep.installation.deployer import Deployer
+from skep.installation.deployer import Deployer, ReleasePlan, Sections
 from skep.installation.surroundings import Preview
 from skep.installation.wanted import wanted_by
 from skep.model.errors import RefusedError, RejectedError, SkepError
@@ -20,15 +20,17 @@ from tests.sim.loop import run
 class SiteRelease:
     site: Site
     on_servers: bool = False
+    describe: Callable[[], Sections] = dict
 
     def begin_login(self, server: SshTarget) -> None:
         pass
 
-    def preview(self, servers: Sequence[SshTarget]) -> Preview:
+    def preview(self, servers: Sequence[SshTarget]) -> ReleasePlan:
         differs = self.site.stack != self.site.deployed
-        return Preview(
+        preview = Preview(
             content_differs=differs, is_code_only=self.on_servers and not differs, stacks=frozenset({"shop"})
         )
+        return ReleasePlan(preview, self.describe)
 
     def deliver(self, require_lock: Callable[[], None]) -> None:
         self.site.point("", "deliver", "before")

@@ -81,7 +81,7 @@ class Shop:
     def no_build(self, *names: str) -> str:
         """Run `skep deploy --no-build`, and return its plan."""
         command = self.command(StackOptions(no_build=True, named=names))
-        plan = command.preview([]).sections["Stacks"]
+        plan = command.preview([]).describe()["Stacks"]
         command.deliver(lambda: None)
         return "\n".join(plan)
 
@@ -295,3 +295,16 @@ def test_a_wait_without_a_result_warns(
     assert "has ended: damaged" in told(Mock(side_effect=CommandError("damaged")))
     assert "has not ended" in told(Mock(return_value=[{"result": "deploying"}]))
     assert "has not ended" not in told(Mock(side_effect=[[{"result": "deploying"}], [{"result": "failed"}]]))
+
+
+def test_a_piped_deploy_searches_for_databases_beside_its_build(shop: Shop) -> None:
+    shop.top["x-skep"]["unsaved"] = "block"
+    shop.set("first")
+    shop.release("one")
+    hurried = shop.laptop.project.core.doctor.mounts.hurried
+    for has_new_source in (False, True):
+        options = StackOptions(builds_again=True, is_outdated=Mock(return_value=has_new_source))
+        assert not shop.command(options).preview([]).describe()["Stacks"]
+        assert bool(hurried) == has_new_source
+    shop.release("two")
+    assert not hurried, "the deploy's own search makes another one needless"

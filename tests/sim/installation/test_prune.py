@@ -31,7 +31,7 @@ def deploy(roads: Roads, *names: str, prune: bool = False, is_short: bool = Fals
     release = release_of(
         roads, StackOptions(timeout_s=120, named=names, skipped=skipped, prune=prune, is_short=is_short)
     )
-    plan = "\n".join(release.preview([]).sections["Stacks"])
+    plan = "\n".join(release.preview([]).describe()["Stacks"])
     try:
         release.deliver(lambda: None)
     except CommandError as error:

@@ -81,7 +81,7 @@ async def _read_and_deploy(
     wanted = wanted_by(folder, settings, __version__, build_id())
     holder = lock_holder("deploy", folder.path)
     deployer = Deployer(
-        folder, wanted, partial(connected_by, ssh), release, builder, terminal, holder, records.on_servers
+        folder, wanted, partial(connected_by, ssh), release, builder, terminal, holder, records.on_servers, confirmed
     )
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
     with (

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -21,11 +22,12 @@ from skep.cli.install.short.steps import ReleaseSteps
 from skep.cli.install.source import source_of
 from skep.cli.install.stacks.deploys import Delivered, deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.install.stacks.plan import SAMPLES_HEADING, StacksPlan, plan_stacks
+from skep.cli.install.stacks.plan import SAMPLES_HEADING, PendingPlan, StacksPlan, compare_stacks
 from skep.cli.install.stacks.server import object_paths
 from skep.cli.output import plain, say, tell
 from skep.cli.polling import poll
 from skep.cli.wait import Goal, wait_for
+from skep.installation.deployer import ReleasePlan, Sections
 from skep.installation.folder import Folder
 from skep.installation.ignored import files_of
 from skep.installation.server_settings import FolderSettings
@@ -76,7 +78,7 @@ class ApiRelease:
     def begin_login(self, server: SshTarget) -> None:
         self.logins.begin(server)
 
-    def preview(self, servers: Sequence[SshTarget]) -> Preview:
+    def preview(self, servers: Sequence[SshTarget]) -> ReleasePlan:
         self._servers = servers
         if self.options.no_build:
             for name in sorted({build.stack for build in builds_of(self.chosen)}):
@@ -87,17 +89,18 @@ class ApiRelease:
             self._with_retries(self._require_repositories)
             self.exchange.fetch(self._client)
             warnings = self._build_warnings()
-            plan = plan_stacks(self._client, self.stacks, self.options)
-        self._told = self._begin_short_report(plan) if self.options.is_short else plan.lines
-        unread = sorted({*self.options.skipped} - {stack.spec.name for stack in self.stacks})
+            pending = compare_stacks(self._client, self.stacks, self.options)
+        preview = Preview(content_differs=pending.has_work, stacks=pending.due, files=files_of(self.stacks))
+        describe = partial(self._describe, pending, self.stacks, warnings)
+        return ReleasePlan(self.exchange.completed(preview), describe)
+
+    def _describe(self, pending: PendingPlan, stacks: Sequence[FolderStack], warnings: Sequence[str]) -> Sections:
+        """Finish the plan of these stacks. `self.stacks` may get new builds meanwhile."""
+        plan = pending.finish()
+        self._told = self._begin_short_report(plan, stacks) if self.options.is_short else plan.lines
+        unread = sorted({*self.options.skipped} - {stack.spec.name for stack in stacks})
         notes = (f"stack/{plain(name)}: skipped. It has errors" for name in unread)
-        preview = Preview(
-            {"Stacks": [*self._told, *notes, *warnings], SAMPLES_HEADING: plan.samples},
-            content_differs=plan.has_work,
-            stacks=plan.due,
-            files=files_of(self.stacks),
-        )
-        return self.exchange.completed(preview)
+        return {"Stacks": [*self._told, *notes, *warnings], SAMPLES_HEADING: plan.samples}
 
     def _await_release(self, name: str) -> None:
         """Wait for a release that has outlived its command. Its result decides which builds the stack runs.
@@ -121,10 +124,11 @@ class ApiRelease:
             if not is_new:
                 tell(plain(f"skep: warning: cannot tell whether the last release of stack/{name} has ended: {error}"))
 
-    def _begin_short_report(self, plan: StacksPlan) -> list[str]:
+    def _begin_short_report(self, plan: StacksPlan, stacks: Sequence[FolderStack]) -> list[str]:
         """Prepare the report of the steps, and return the short plan."""
         builds = self.options.builds_again
-        built = [stack for stack in self.chosen if builds and stack.stack.builds]
+        chosen = (stack for stack in stacks if stack.spec.name not in self.options.skipped)
+        built = [stack for stack in chosen if builds and stack.stack.builds]
         names = plan.due | {stack.spec.name for stack in built}
         self._steps = ReleaseSteps(
             self._client, self.settings.name, self.new_images, builds=builds, names_stacks=len(names) > 1

@@ -267,6 +267,7 @@ class RealMounts:
             elif result[id].is_layer_read:
                 self._known[id] = result[id]
                 self._searched_s[id] = began_s
+                self.hurried.discard(id)  # a deploy that came during this job needs no second one
             else:
                 self._known[id] = result[id].with_layer_of(self._known.get(id, ContainerFiles()))
                 if every_layer(container):

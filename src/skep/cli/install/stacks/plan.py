@@ -1,13 +1,14 @@
 """Words the plan for a folder's stacks."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
-from skep.cli.install.stacks.server import DeployEffects, OlderServerError, StackServer
+from skep.cli.install.stacks.server import DeployEffects, OlderServerError, StackServer, workloads_in
 from skep.cli.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
 from skep.model.remarks import Remark, Severity, as_notes
@@ -19,6 +20,7 @@ from skep.planner.stacks.delivery import Verdict, needs_of, waves
 from skep.planner.stacks.domains import lan_notes, outage_note
 from skep.planner.stacks.objects import declared, external
 from skep.planner.stacks.ports import port_remarks
+from skep.planner.volumes.live_containers import unsaved_of
 from skep.planner.volumes.paths import path_notes
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
@@ -83,6 +85,15 @@ class StacksPlan:
     samples: Sequence[str] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class PendingPlan:
+    """The fields of a `StacksPlan` that a comparison gives. `finish` asks the server for the slower rest."""
+
+    has_work: bool
+    due: frozenset[str]
+    finish: Callable[[], StacksPlan]
+
+
 def plan_stacks(
     client: Client | None, stacks: Sequence[FolderStack], options: StackOptions = NO_OPTIONS, *, is_new: bool = False
 ) -> StacksPlan:
@@ -92,11 +103,26 @@ def plan_stacks(
     """
     if client is None:
         return _uncompared(stacks, options, "", is_new=is_new)
+    return compare_stacks(client, stacks, options, is_new=is_new).finish()
+
+
+def compare_stacks(
+    client: Client, stacks: Sequence[FolderStack], options: StackOptions, *, is_new: bool = False
+) -> PendingPlan:
+    """Take the first step of `plan_stacks`: find the due stacks."""
     server = StackServer(client, stacks, options)
     try:
         found = Comparison(server)
     except CommandError as error:
-        return _uncompared(stacks, options, str(error), is_new=is_new)
+        plan = _uncompared(stacks, options, str(error), is_new=is_new)
+        return PendingPlan(plan.has_work, plan.due, lambda: plan)
+    return PendingPlan(bool(found.due), frozenset(found.due), lambda: _plan_compared(server, found))
+
+
+def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
+    """Ask the server for the plans of the stacks that are due, or that get new builds."""
+    stacks = server.folder
+    options = server.options
     compared = [stack for stack in stacks if stack.spec.name in found.verdicts]
     expected = {stack.spec.name: _expected_builds(stack, found, options) for stack in compared}
     renewed = {stack.spec.name: stack for stack in compared if expected[stack.spec.name]}
@@ -106,6 +132,9 @@ def plan_stacks(
     if options.builds_again and options.pull is not Pull.ONLY:
         effects = {entry.stack.spec.name: entry.effects for entry in planned}
         notes += (note for stack in compared for note in _possible_outages(stack, effects.get(stack.spec.name)))
+        for stack in compared:
+            if stack.spec.name not in ordered:
+                _start_search(server, stack)
     return StacksPlan(
         lines=[*(line for entry in planned for line in _full_lines(entry, options)), *notes],
         has_work=bool(found.due),
@@ -117,6 +146,18 @@ def plan_stacks(
         commits=found.commits,
         samples=_sample_lines((stack for stack in stacks if stack.spec.name not in found.generations), options),
     )
+
+
+def _start_search(server: StackServer, stack: FolderStack) -> None:
+    """Have the leader search the guarded containers for databases now, so that the deploy need not wait for that job.
+
+    Any plan with their next images starts it. The deploy itself reports the finds and the errors.
+    """
+    guarded = {spec.name for spec in workloads_in(stack) if unsaved_of(spec) == "block"}
+    builds = [build for build in stack.stack.builds if build.workload in guarded]
+    if any(map(server.options.is_outdated, builds)):
+        with suppress(CommandError):
+            server.plan(stack.spec.name, [_with_next_images(stack, builds)])
 
 
 def _possible_outages(stack: FolderStack, effects: DeployEffects | None) -> Iterator[str]:
