@@ -35,6 +35,9 @@ TOLERATED_S = {
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
 
+STEADY_AGE_S = 2.0
+"""The age up to which an observation from before a service's turn shows that it is ready."""
+
 _KILLED = "an old container was killed: handle SIGTERM, or raise `stop_grace_period`"
 _MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
@@ -177,6 +180,7 @@ class StackFacts:
     backup_note: names the backup from before the release, or says that there is none.
     jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
+    keeps_images: the deploy looks up no tag and restores no digest, so an unchanged service keeps its containers.
     """
 
     generation: int
@@ -200,6 +204,7 @@ class StackFacts:
     jobs_note: str = ""
     trial: Trial = Trial()
     closed_databases: frozenset[str] = frozenset()
+    keeps_images: bool = False
 
     @property
     def awaits_start(self) -> bool:
@@ -239,8 +244,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     is_up = all(status.state in _AT_REST for status in states.values())
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s, is_blameless)
-    unreached = (service for service in facts.services if states[service.name].state is ServiceState.WAITING)
-    waits = {service.name: _awaited(facts, service, rollouts) for service in unreached}
+    waits = _waits(facts, rollouts, wall_s)
     states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
     plan = StackPlan(states, ready=ready, failure=failure, is_blameless=is_blameless)
     is_paused = facts.paused and not facts.removed
@@ -282,7 +286,7 @@ def _reached_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wal
         return ServiceStatus(ServiceState.FAILED, service.restored_after)
     if view.stopped and not any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions):
         return _stop_status(view)
-    status = _workload_status(facts, view, service.written_s, wall_s)
+    status = _workload_status(facts, service, view, wall_s)
     if service.is_kept_job and status.state not in (*UP, ServiceState.TAKEN_OVER):
         return ServiceStatus(ServiceState.KEPT, status.detail)
     if service.was_killed and status.state in UP:
@@ -331,19 +335,28 @@ def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, fa
     return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
 
 
-def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
+def _workload_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wall_s: float) -> ServiceStatus:
     """The status of a service that this deploy has reached, from its workload."""
     if facts.succeeded and (why := halt_of(view)):  # an unfinished deploy waits until it has seen the service run
         return ServiceStatus(ServiceState.STOPPED, why)
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
-    if error := next(_errors(view, written_s, wall_s), ""):
+    if error := next(_errors(view, service.written_s, wall_s), ""):
         is_taken = facts.succeeded and any(condition.reason == DEPLOYED_ELSEWHERE for condition in view.conditions)
         return ServiceStatus(ServiceState.TAKEN_OVER if is_taken else ServiceState.FAILED, error)
     if not view.converged:
         return ServiceStatus(unready, _activity(view))
-    if view.unproven_s and not facts.succeeded:
-        return ServiceStatus(unready, _MONITORING)
-    return _up_status(view)
+    status = _up_status(view)
+    if not view.unproven_s or facts.succeeded:
+        return status
+    # A finished migration cannot crash any more, and old code meets its schema for as long as the deploy waits.
+    is_final = status.state is ServiceState.COMPLETED and _is_awaited_job(service.name, facts.services)
+    return status if is_final else ServiceStatus(unready, _MONITORING)
+
+
+def _is_awaited_job(name: str, services: Sequence[ServiceFacts]) -> bool:
+    """Whether another service waits for this one to complete."""
+    needs = (need for service in services for need in service.depends_on)
+    return any(need.service == name and need.condition == "completed" for need in needs)
 
 
 def _up_status(view: KeyView) -> ServiceStatus:
@@ -399,6 +412,33 @@ def _replicas_are(count: int, total: int) -> str:
 
 
 # --- Order
+
+
+def is_steady(facts: StackFacts, service: ServiceFacts) -> bool:
+    """Whether the service was just seen running, and its turn in this deploy changes none of its containers."""
+    view = service.view
+    if view is None or not (facts.keeps_images and service.unchanged and view.converged):
+        return False
+    is_idle = service.stop or view.completed or not view.current
+    has_drift = any(condition.type is ConditionType.DRIFTED for condition in view.conditions)
+    return 0 <= view.observed_age_s <= STEADY_AGE_S and not (is_idle or has_drift or view.paused)
+
+
+def _waits(facts: StackFacts, rollouts: Mapping[str, ServiceStatus], wall_s: float) -> dict[str, str]:
+    """Describe what each unreached service waits for. A steady one takes its turn together with its dependants."""
+    unreached = [service for service in facts.services if rollouts[service.name].state is ServiceState.WAITING]
+    steady = {
+        service.name: _reached_status(facts, service, service.view, wall_s)
+        for service in unreached
+        if service.view and is_steady(facts, service)
+    }
+    states = dict(rollouts)
+    while True:
+        waits = {service.name: _awaited(facts, service, states) for service in unreached}
+        passing = [name for name, status in steady.items() if status.state is ServiceState.READY and not waits[name]]
+        if not passing:
+            return waits
+        states |= {name: steady.pop(name) for name in passing}
 
 
 def _awaited(facts: StackFacts, service: ServiceFacts, states: Mapping[str, ServiceStatus]) -> str:
