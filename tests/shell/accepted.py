@@ -48,7 +48,6 @@ FINDINGS = {
         Accepted("exec", "SC2086", "-$pid;"),
         Accepted("exec", "SC2086", "<$process/"),
         Accepted("restic", "SC2046", "[ $(wc -l"),
-        Accepted("restic", "SC2046", "-mindepth 3 -print0 | tr"),
         Accepted("restic", "SC2086", "$count "),
         Accepted("sets", "SC2086", "exit $1;"),
     ],

@@ -55,7 +55,7 @@ read_changes() {{
         size=$(sed -nE '$s/.*"total_bytes":([0-9]+).*/\1/p' "$work/summary")
         fits "${{size:-0}}" || return
     fi
-    call "$@" && [ $(find "$work/files" -mindepth 3 -print0 | tr -dc '\0' | wc -c) -ge $count ]
+    call "$@" && [ "$(find "$work/files" -mindepth 3 -print0 | tr -dc '\0' | wc -c)" -ge $count ]
 }}
 """
 """The shell functions `read_small SNAPSHOT` and `read_changes SNAPSHOT BASE`. They leave READ_FOLDER behind.
