@@ -55,6 +55,29 @@ def test_a_migration_that_was_shut_down_starts_no_service() -> None:
     play(steps, overview=False)
 
 
+@pytest.mark.parametrize("end", ["exit code 1", "restart of Docker"])
+def test_the_last_migration_does_not_stand_in_for_one_that_has_failed(end: str) -> None:
+    async def steps(it: Shop) -> None:
+        await migrating(it, "web:1")
+        it.swarm.services.end("shop_migrate", 1, 0)
+        await it.sim.converged(60)
+        await migrating(it, "web:2")
+        await it.sim.clock.sleep(1)
+        if end == "exit code 1":
+            it.swarm.services.end("shop_migrate", 1, 1)
+        else:
+            task = it.swarm.services.named("shop_migrate").tasks[-1]
+            host = it.swarm.nodes[task.node_id].host
+            host.exits_cleanly = True
+            host.halt()
+            await it.sim.clock.sleep(1)
+            host.boot()
+        assert "migrate" in await it.message("DeployFailed")
+        assert it.images()["web"] == "web:1"
+
+    play(steps, overview=False)
+
+
 @pytest.mark.parametrize(
     ("case", "turns"),
     [
