@@ -1,11 +1,14 @@
 """With --yes, `skep deploy` builds while the leader plans. The plan has a real thread, so this runs in real time."""
 
 import asyncio
+import gc
 import threading
 from contextlib import nullcontext
+from unittest.mock import Mock
 
 import pytest
 
+from skep.cli.install.deploy import may_build_early
 from skep.installation.deployer import Deployer, Sections
 from skep.installation.hosts.host import Host
 from skep.installation.wanted import wanted_by
@@ -21,7 +24,7 @@ def deploy_with_yes(release: SiteRelease, builder: FailingBuilder, *, is_dry: bo
     site.stack = "shop:new"
     wanted = wanted_by(site.folder, site.folder_settings(), site.version, site.build)
     deployer = Deployer(
-        site.folder, wanted, site.connect, release, builder, site, "ann", release.on_servers, is_confirmed=True
+        site.folder, wanted, site.connect, release, builder, site, "ann", release.on_servers, builds_early=True
     )
     asyncio.run(deployer.run(Consent(), is_dry=is_dry))
 
@@ -60,3 +63,58 @@ def test_a_dry_run_and_an_old_copy_build_nothing(site: Site) -> None:
     with pytest.raises(RefusedError, match="another copy of this folder"):
         deploy_with_yes(SiteRelease(site, on_servers=True), builder)
     assert not builder.runs
+
+
+def test_an_error_of_the_plan_ends_the_build(site: Site) -> None:
+    class Builder(FailingBuilder):
+        async def build(self, host: Host) -> bool:
+            await asyncio.sleep(5)
+            self.runs += 1
+            return True
+
+    def describe() -> Sections:
+        raise RefusedError("no plan")
+
+    builder = Builder()
+    with pytest.raises(RefusedError, match="no plan"):
+        deploy_with_yes(SiteRelease(site, describe=describe), builder)
+    assert (builder.runs, site.deployed) == (0, "shop:1")
+
+
+@pytest.mark.parametrize("has_waited", [False, True])
+def test_ctrl_c_leaves_no_traceback_of_the_plan(site: Site, caplog: pytest.LogCaptureFixture, has_waited: bool) -> None:
+    is_interrupted = threading.Event()
+    others = {*threading.enumerate()}
+
+    class Builder(FailingBuilder):
+        async def build(self, host: Host) -> bool:
+            if has_waited:
+                await asyncio.sleep(0)
+            is_interrupted.set()
+            for thread in {*threading.enumerate()} - others:
+                thread.join(5)
+            raise KeyboardInterrupt
+
+    def describe() -> Sections:
+        assert is_interrupted.wait(60)
+        raise OSError("git was interrupted too")
+
+    with pytest.raises(KeyboardInterrupt):
+        deploy_with_yes(SiteRelease(site, describe=describe), Builder())
+    gc.collect()
+    assert not caplog.records
+    assert (site.deployed, site.hosts[A].holder) == ("shop:1", "")
+
+
+@pytest.mark.parametrize(
+    ("terminals", "verbose", "is_early"),
+    [("stdout stderr", False, True), ("stdout stderr", True, False), ("stderr", False, False), ("", True, True)],
+)
+def test_the_plan_comes_first_where_bake_would_draw_over_it(
+    monkeypatch: pytest.MonkeyPatch, terminals: str, verbose: bool, is_early: bool
+) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    for name in ("stdout", "stderr"):
+        monkeypatch.setattr(f"sys.{name}", Mock(isatty=Mock(return_value=name in terminals)))
+    assert may_build_early(confirmed=True, verbose=verbose) == is_early
+    assert not may_build_early(confirmed=False, verbose=verbose)

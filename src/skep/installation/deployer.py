@@ -51,7 +51,7 @@ class Deployer:
     """One run of `skep deploy`. `holder` names it in the lock, which a dry run does not take.
 
     With `records_on_servers`, the serial guards only the folder's files, so the preview decides whether it counts.
-    A deploy that `is_confirmed` asks no question, so its build does not wait for the text of its plan.
+    With `builds_early`, the build does not wait for the text of the plan, and no question is asked before it.
     """
 
     folder: Folder
@@ -62,7 +62,7 @@ class Deployer:
     console: Console
     holder: str
     records_on_servers: bool = False
-    is_confirmed: bool = False
+    builds_early: bool = False
 
     async def run(self, consent: Consent, *, is_dry: bool = False) -> bool:
         """Build and deploy, and return whether there was work to do. Raises as `Release.deliver` does."""
@@ -86,7 +86,7 @@ class Deployer:
             def show(stacks: Sections) -> None:
                 self.console.show({"Builds": builds.lines, **preview.sections, **stacks}, list(deploy_warnings(survey)))
 
-            if self.is_confirmed and builds.builder and not is_dry:
+            if self.builds_early and builds.builder and not is_dry:
                 preview.write_records()
                 has_built = await self._build_beside(plan, show, visit.hosts[builds.builder])
             else:
@@ -105,25 +105,23 @@ class Deployer:
         return has_changes
 
     async def _build_beside(self, plan: ReleasePlan, show: Callable[[Sections], None], host: Host) -> bool:
-        """Like `Builder.build`, and `show` the plan as soon as it is described."""
-        described = _in_background(plan.describe)
+        """Like `Builder.build`, and `show` the plan as soon as it is described. An error of the plan ends the build."""
 
         async def show_plan() -> None:
-            sections = await described
+            sections = await _in_background(plan.describe)
             self.console.end_progress(())
             show(sections)
 
-        showing = asyncio.create_task(show_plan())
         try:
-            has_built = await self.builder.build(host)
-        except SkepError:
-            await showing  # a warning may explain the failure, such as that of an empty submodule
-            raise
-        else:
-            await showing
-        finally:
-            showing.cancel()
-        return has_built
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(show_plan())
+                try:
+                    return await self.builder.build(host)
+                except SkepError as error:
+                    failure = error  # it waits for the plan, whose warnings may explain it
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+        raise failure
 
     async def _survey(self, visit: HostVisit, consent: Consent) -> InstallationSurvey:
         """Wait for the locks, and read the stamps. Raises RefusedError if this folder must not deploy."""

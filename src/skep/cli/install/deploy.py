@@ -1,5 +1,6 @@
 """Reads the folder for `skep deploy`, connects the parts of a deploy, and prints its result."""
 
+import sys
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
@@ -80,9 +81,9 @@ async def _read_and_deploy(
     builder = _builder(release, terminal)
     wanted = wanted_by(folder, settings, __version__, build_id())
     holder = lock_holder("deploy", folder.path)
-    deployer = Deployer(
-        folder, wanted, partial(connected_by, ssh), release, builder, terminal, holder, records.on_servers, confirmed
-    )
+    connect = partial(connected_by, ssh)
+    builds_early = may_build_early(confirmed=confirmed, verbose=verbose)
+    deployer = Deployer(folder, wanted, connect, release, builder, terminal, holder, records.on_servers, builds_early)
     begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
     with (
         closing(release.logins),
@@ -91,6 +92,15 @@ async def _read_and_deploy(
     ):
         has_changes = await deployer.run(Consent(overwrite=overwrite), is_dry=dry_run)
     say(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
+
+
+def may_build_early(*, confirmed: bool, verbose: bool) -> bool:
+    """Whether the build may begin before the plan is printed.
+
+    On a terminal without a board, bake redraws its own progress, and would erase the last lines of the plan.
+    """
+    bake_redraws = sys.stderr.isatty() and not is_brief(verbose=verbose)
+    return confirmed and not bake_redraws
 
 
 def _builder(release: ApiRelease, terminal: Terminal) -> Builder:
