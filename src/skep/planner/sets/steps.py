@@ -120,10 +120,8 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
 
     If none has, and no other step can start, the result is the wait with the shortest limit.
     """
-    if _is_outdated(stored, facts):
-        return abandoned(stored, WENT_BACK, facts.now_s)
-    if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
-        return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
+    if interrupted := _interrupted(stored, facts):
+        return interrupted
     waits = []
     for step in _deciding_steps(stored):
         decision = _decide_step(stored, step, facts)
@@ -141,6 +139,17 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
     return min(waits, key=lambda wait: wait.limit_s)
 
 
+def _interrupted(stored: StoredStackTransfer, facts: StackTransferFacts) -> StoredStackTransfer | None:
+    """The next state of a transfer that cannot go on, whichever steps are running. None if it can go on."""
+    if _is_outdated(stored, facts):
+        return abandoned(stored, WENT_BACK, facts.now_s)
+    if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
+        return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
+    if facts.volume_transfer and _has_lost_volume_transfer(stored, facts.volume_transfer):
+        return _failed_with_volumes(stored, facts.volume_transfer)
+    return None
+
+
 def _is_outdated(stored: StoredStackTransfer, facts: StackTransferFacts) -> bool:
     """Whether the store has gone back in time, so that continuing this restore would overwrite newer data.
 
@@ -156,6 +165,12 @@ def _needs_stack(stored: StoredStackTransfer, volume_transfer: StoredTransfer | 
     """Whether a step is left that needs the stack's services. Without one, it can finish after their removal."""
     has_volumes_ahead = stored.has_left(StackStep.VOLUMES) and is_before_volumes(stored, volume_transfer)
     return has_volumes_ahead or stored.has_left(StackStep.QUEUED, StackStep.FINISH, *APP_STEPS)
+
+
+def _has_lost_volume_transfer(stored: StoredStackTransfer, volume_transfer: StoredTransfer) -> bool:
+    """Whether a restore's volume transfer has failed or was cancelled. After PREPARE, no running step follows that."""
+    is_needed = stored.transfer.kind is RESTORE and stored.has_left(StackStep.VOLUMES)
+    return is_needed and volume_transfer.outcome is not None
 
 
 def _decide_step(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
@@ -487,11 +502,17 @@ def _follow_volume_transfer(
     if why := frequent.why_blocked(volume_transfer, facts.now_s):
         return failed(stored, why, TransferState.SKIPPED)
     if volume_transfer.outcome:
-        stored = _with(stored, step=StackStep.VOLUMES, cause=volume_transfer.transfer.cause)
-        return failed(stored, volume_transfer.transfer.error, volume_transfer.outcome)
+        return _failed_with_volumes(stored, volume_transfer)
     if volume_transfer.transfer.is_active:
         return Wait(volume_transfer.transfer.message)
     return _done(_with_volume_results(stored, volume_transfer), step)
+
+
+def _failed_with_volumes(stored: StoredStackTransfer, volume_transfer: StoredTransfer) -> StoredStackTransfer:
+    """Fail or cancel a transfer with the outcome and the error of its volume transfer."""
+    assert volume_transfer.outcome is not None
+    stored = _with(stored, step=StackStep.VOLUMES, cause=volume_transfer.transfer.cause)
+    return failed(stored, volume_transfer.transfer.error, volume_transfer.outcome)
 
 
 def _with_volume_results(stored: StoredStackTransfer, volume_transfer: StoredTransfer) -> StoredStackTransfer:
