@@ -14,9 +14,16 @@ from skep.model.sets import (
     StoredStackTransfers,
     StoredStep,
 )
-from skep.model.transfers import StoredTransfer, Transfer, TransferKind, TransferState
+from skep.model.transfers import (
+    StackVolumesRequest,
+    StoredTransfer,
+    Transfer,
+    TransferItem,
+    TransferKind,
+    TransferState,
+)
 from skep.planner.backups.steps import STALL_S, Wait
-from skep.planner.sets.plans import image_changes
+from skep.planner.sets.plans import SHORT_LOAD_BYTES, image_changes, may_prepare_beside_loads
 from skep.planner.sets.records import KEPT, with_change, with_transfer
 from skep.planner.sets.steps import BACKUP, DRILL, RESTORE, StackTransferFacts, advance, failed, holds_deploys, proof_of
 
@@ -98,6 +105,19 @@ def test_a_restore_that_outruns_its_cancellation_reports_its_success() -> None:
 )
 def test_deploys_and_rollbacks_wait_only_where_they_would_do_harm(kind, step: str, holds: list[bool]) -> None:
     assert [holds_deploys(at(kind, step), None, is_rollback=is_rollback) for is_rollback in (False, True)] == holds
+
+
+@pytest.mark.parametrize(
+    ("scratch", "in_place_bytes", "prepares"),
+    [("scratch", 1, True), ("scratch", SHORT_LOAD_BYTES, False), ("", 1, False)],
+)
+def test_a_restore_prepares_only_beside_short_fetches_and_loads(
+    scratch: str, in_place_bytes: int, prepares: bool
+) -> None:
+    parts = (StackPartView("data", "node", "db", 1), StackPartView("new", "node", "other", in_place_bytes))
+    items = (TransferItem("data", is_dump=True, scratch=scratch), TransferItem("new", is_dump=True, is_new=True))
+    volumes = StackVolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", items)
+    assert may_prepare_beside_loads(replace(at(RESTORE, parts=parts), volumes=volumes), {}) == prepares
 
 
 def test_the_history_is_bounded_and_keeps_the_last_set_and_proof() -> None:
