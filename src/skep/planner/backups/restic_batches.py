@@ -1,8 +1,9 @@
 """The script of a *batch*, a job that carries out several orders, and the reader of its log.
 
 Each job costs a service, a container and their removal. So a node gets one job for all its volumes, and for all steps
-that need no decision of the leader between them. The orders of one *stage* run side by side, and the next stage begins
-when they have succeeded. For example, stage 0 saves five volumes, and stage 1 reads their snapshots back.
+that need no decision of the leader between them. The orders of one *stage* run side by side, as far as the node's
+memory allows. The next stage begins when they have succeeded. For example, stage 0 saves five volumes, and stage 1
+reads their snapshots back.
 
 Each order runs the script of an ordinary job, and has its own lines and exit code in the batch's log:
 
@@ -26,11 +27,25 @@ INCOMPLETE_CODE = 3
 REPEAT_S = 10
 """The time between two repetitions of the results. Each order reports once a second, and 40 such lines are read."""
 
+SLOT_KIB = 256 * 1024
+"""The available memory that a batch asks for each order that it runs at a time. restic's need grows with its index."""
+
+SLOTS_MIN = 2
+"""The orders that run at a time on any node, so that one large volume does not hold up all others."""
+
+SLOTS_MAX = 8
+"""The most orders that run at a time. An SFTP server begins to refuse logins at ten at once."""
+
 _STATE = "/dev/shm/batch"  # in memory, since the disk may be full
 
 BATCH_SCRIPT = rf"""
 script=$1; shift
-mkdir {_STATE} && touch {_STATE}/results || exit
+mkdir {_STATE} && touch {_STATE}/results && mkfifo {_STATE}/slots || exit
+exec 3<>{_STATE}/slots
+free_kib=$(sed -n 's/^MemAvailable: *\([0-9]*\).*/\1/p' /proc/meminfo)
+for slot in $(seq {SLOTS_MAX}); do
+    if [ "$slot" -le {SLOTS_MIN} ] || [ $((slot * {SLOT_KIB})) -le "${{free_kib:-0}}" ]; then echo >&3; fi
+done
 label() {{
     while IFS= read -r line || [ -n "$line" ]; do printf '%s %s\n' "$number" "$line"; last=$line; done
     printf %s "$last" >"$1"
@@ -40,6 +55,7 @@ show_results() {{
 }}
 saved() {{ sed -n "s/.*\"$2\":\"*\([0-9a-f]*\).*/\1/p" "{_STATE}/$1.last"; }}
 run() {{
+    trap 'echo >&3' EXIT
     number=$1 files={_STATE}/$1 is_own=yes; shift
     while [ "$1" != -- ]; do export "${{1?}}"; shift; done; shift
     for word; do
@@ -77,6 +93,7 @@ trap '' HUP
 trap 'for pid in $running; do kill "$pid" 2>/dev/null; done; await_stage; exit 130' TERM INT
 while sleep {REPEAT_S}; do show_results; done &
 while [ $# != 0 ] && {{ [ "$worst" = 0 ] || [ "$worst" = {INCOMPLETE_CODE} ]; }}; do
+    read -r _ <&3
     run "$@" &
     running="$running $!"
     until [ "$1" = and ] || [ "$1" = "then" ]; do shift; done
@@ -90,6 +107,8 @@ exit "$worst"
 It exits with 0 only if every order has done so, because a full disk can cost it its log. It repeats the results,
 so that the end of the log has them while another volume takes hours. It ignores SIGHUP, with which
 `restic unlock` probes the process ID of an old lock.
+
+Each line in the pipe `slots` is the right to run one order. The order writes it back when it ends.
 """
 
 _RESULT = re.compile(r"(?P<number>\d+)=(?P<code>\d+) ?(?P<line>.*)")
