@@ -93,6 +93,21 @@ async def a_killed_batch_fails_its_open_orders_and_its_lane_unlocks(bed: Bed) ->
     assert await bed.run(Discard(name()), lane="batch") == Done()
 
 
+async def a_batch_that_is_created_again_reports_no_earlier_snapshot(bed: Bed) -> None:
+    orders = await _with_one_order_ended(bed)
+    leader = bed.jobs
+    earlier = await bed.until(orders[0], lambda state: state.outcome)
+    bed.restart()  # the removal happens behind the leader's back
+    await bed.stop(orders[0])
+    await bed.jobs.remove(orders[0])
+    bed.jobs = leader
+    await bed.jobs.create(*orders)
+    later = await bed.until(orders[0], lambda state: state.outcome)
+    await bed.stop(orders[0])
+    await bed.jobs.remove(orders[0])
+    assert saved(later.outcome).id != saved(earlier.outcome).id
+
+
 async def a_batch_measures_volumes_and_creates_no_missing_one(bed: Bed) -> None:
     bed.write(full := "then", "one")  # a word that also ends a stage
     bed.make_empty(empty := name())
@@ -109,5 +124,6 @@ BATCH_CHECKS = [
     a_batch_blames_only_the_volume_with_damage_and_goes_no_further,
     a_stopped_batch_gives_its_locks_back,
     a_killed_batch_fails_its_open_orders_and_its_lane_unlocks,
+    a_batch_that_is_created_again_reports_no_earlier_snapshot,
     a_batch_measures_volumes_and_creates_no_missing_one,
 ]

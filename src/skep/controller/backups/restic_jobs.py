@@ -116,6 +116,7 @@ class ResticJobs:
         for order in orders:
             self._require_allowed(order.action)
         first = orders[0]
+        self._progress.pop(first.name, None)  # the log of a removed job has results that the new one must earn again
         site = await self._site(first)
         repository = next(filter(None, map(self._repository, orders)), None)
         for name, driver in self._drivers(first, site).items():
