@@ -1,11 +1,16 @@
 """The jobs that a stack's volumes share: their number, their checks, and their work beside the load of a dump."""
 
+import asyncio
+
 import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.restic import Cause
+from skep.model.sets import StackTransferKind
+from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.volume_views import VolumeRequest
 from skep.planner.backups.steps import STALL_S
+from tests.fakes.restic import STALE_S, TICK_S, SimLock
 from tests.sim.data.test_older_stores import go_back
 from tests.sim.recovery.test_restored_backups import Copy, backup, either_copy
 from tests.sim.sets.application import BACKUP, DRILL, RESTORE
@@ -68,6 +73,38 @@ def test_a_late_leader_still_finds_the_cause_of_one_volumes_failure() -> None:
         await app.restart()
         transfer = await app.result()
         assert (transfer.cause, f"volume {MAIL}" in transfer.error) == (Cause.DAMAGED, True), transfer.error
+
+    run_five(test)
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize(("kind", "step"), [(RESTORE, "save"), (BACKUP, "backup")])
+def test_one_incomplete_snapshot_fails_the_transfer_although_its_batch_goes_on(
+    kind: StackTransferKind, step: str
+) -> None:
+    async def test(app: FiveVolumes) -> None:
+        app.restic.unreadable.add(MAIL)
+        await app.begin(kind)
+        transfer = await app.check_end()
+        assert (transfer.cause, app.volume_transfer().transfer.failed_step) == (Cause.INCOMPLETE, step)
+        assert f"volume {MAIL}" in transfer.error
+
+    run_five(test, mode="stopped")
+
+
+def test_a_backup_removes_the_lock_that_a_killed_job_of_any_of_its_volumes_has_left() -> None:
+    async def test(app: FiveVolumes) -> None:
+        locks = app.restic.repository.locks
+        await app.core.transfers.start(TransferRequest(TransferKind.BACKUP, MAIL, "ann"))
+        async with asyncio.timeout(120):
+            while not locks:
+                await app.sim.clock.sleep(TICK_S)
+        hostname = locks[0].hostname
+        assert (await app.core.transfers.get(MAIL, wait_s=120)).state == "succeeded"
+        await app.sim.clock.sleep(30)
+        locks.append(SimLock(hostname, exclusive=True, killed_s=app.sim.clock.monotonic_s()))
+        await app.begin(BACKUP)
+        assert (await app.result(STALE_S / 6)).state == "succeeded"
 
     run_five(test)
 

@@ -90,9 +90,14 @@ def with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Stor
 
 
 def _must_run_alone(stored: StoredTransfer, item: TransferItem) -> bool:
-    """Whether the volume may be missing. Docker would then refuse to start the whole batch."""
+    """Whether the volume needs a job of its own, because it may be missing or has met a lock.
+
+    Docker refuses to start a batch with a missing volume. And only a volume's own job is sure to remove the lock that
+    its killed job has left: a batch has the host name of one volume, and its shells may have the lock's process ID.
+    """
     is_expected = not item.is_new and item.home_id == stored.target_of(item)[0]
-    return stored.is_unbatched or (stored.transfer.step is TransferStep.MEASURE and not is_expected)
+    may_be_missing = stored.is_unbatched or (stored.transfer.step is TransferStep.MEASURE and not is_expected)
+    return may_be_missing or bool(stored.transfer.lock)
 
 
 def _batch_key(stored: StoredTransfer, job: StoredJob) -> tuple[str, str]:
