@@ -76,6 +76,10 @@ class FiveVolumes(Application):
         [task] = self.swarm.services.named(name).tasks
         self.swarm.services.kill(task.container_id)
 
+    def lose_logs(self) -> None:
+        """Drop the past and future lines of all jobs that have started, as a full disk may."""
+        self.restic.logs |= {id: (host, []) for id, (host, _) in self.restic.logs.items()}
+
     # --- The client and the checks
 
     async def commit(self) -> None:

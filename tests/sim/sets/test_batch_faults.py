@@ -118,6 +118,25 @@ def test_full_disks_leave_all_volumes_old_or_all_new(step: str, moment: str, nod
     run_five(test, nodes, BATCH_OF[step][1])
 
 
+@pytest.mark.guard
+@pytest.mark.parametrize("is_killed", [False, True])
+@pytest.mark.parametrize("step", ["first-save", "save", "read-back", "restore", "staged-backup"])
+def test_without_its_log_a_batch_counts_only_by_its_exit_code(step: str, is_killed: bool) -> None:
+    async def test(app: FiveVolumes) -> None:
+        name = await hold(app, step, "within")
+        if step == "read-back":  # the leader needs the IDs of the saved snapshots
+            await app.reach("volumes:read-back")
+        app.lose_logs()
+        if is_killed:
+            app.kill_job(name)
+        app.release_batch()
+        transfer = await app.check_end()
+        needs_no_snapshot_id = step in ("read-back", "restore")
+        assert transfer.state == ("succeeded" if needs_no_snapshot_id and not is_killed else "failed"), transfer
+
+    run_five(test)
+
+
 @pytest.mark.parametrize("step", ["read", "first-read-back", "draft"])
 def test_a_full_repository_fails_the_next_save(step: str) -> None:
     async def test(app: FiveVolumes) -> None:
@@ -145,11 +164,23 @@ def test_a_removed_batch_is_created_again_for_its_open_work(step: str) -> None:
     run_five(test)
 
 
-@pytest.mark.parametrize("nodes", [1, 2])
-def test_a_killed_undo_is_repeated(nodes: int) -> None:
+@pytest.mark.parametrize(("fault", "nodes"), [("kill", 1), ("kill", 2), ("leader", 2), ("cancel", 2), ("disk", 2)])
+def test_an_undo_outlasts_each_fault(fault: str, nodes: int) -> None:
     async def test(app: FiveVolumes) -> None:
         app.kill_job(await hold(app, "restore", "within"))
-        app.kill_job(await app.hold_batch("undo", is_finished=False))
+        name = await app.hold_batch("undo", is_finished=False)
+        if fault == "kill":
+            app.kill_job(name)
+        elif fault == "leader":
+            await app.life.kill()
+            await app.restart()
+        elif fault == "cancel":
+            await app.core.sets.cancel("shop", "bob")
+        else:
+            app.restic.full_hosts |= {app.home(volume).id for volume in app.volumes}
+        app.release_batch()
+        await app.sim.clock.sleep(20)
+        app.restic.full_hosts.clear()
         assert "have their earlier data again" in (await app.check_end()).error
 
     run_five(test, nodes)

@@ -144,12 +144,10 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         source = other if other and step is TransferStep.RESTORE else volume
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
-    elif step is TransferStep.READ or step in READ_BACKS:
-        action = (
-            _read_back(stored, job, item)
-            if step in READ_BACKS
-            else restic.Read(job.snapshot, size_bytes=item.size_bytes)
-        )
+    elif step is TransferStep.READ:
+        action = restic.Read(job.snapshot, size_bytes=item.size_bytes)
+    elif step in READ_BACKS:
+        action = _read_back(stored, job, item)
     elif step is TransferStep.KEEP:
         action = restic.Confirm(volume, job.snapshot, SnapshotKind.REPLACED)
     elif step is TransferStep.CONFIRM:
