@@ -108,13 +108,11 @@ estimate() {
 
 # Prints the ID, state and start time of each container that may write any of these volumes.
 list_writers() {
-  local volume ids format
-  for volume; do
-    ids=$(docker ps --all --quiet --filter "volume=$volume") || return
-    format="{{range .Mounts}}{{if and .RW (eq .Name \"$volume\")}}"
-    format+='{{println $.ID $.State.Status $.State.StartedAt}}{{end}}{{end}}'
-    xargs -r docker container inspect --format "$format" <<<"$ids" || return
-  done | sed '/^$/d' | sort -u
+  local ids format
+  ids=$(docker ps --all --quiet "${@/#/--filter=volume=}") || return
+  format="{{range .Mounts}}{{if and .RW (eq .Name$(printf ' "%s"' "$@"))}}"
+  format+='{{println $.ID $.State.Status $.State.StartedAt}}{{end}}{{end}}'
+  xargs -r docker container inspect --format "$format" <<<"$ids" | sed '/^$/d' | sort -u
 }
 
 # Like `list_writers`, which fails if a container is removed just then.
