@@ -66,8 +66,10 @@ def measure(project: DjangoProject, options: argparse.Namespace) -> list[Row]:
     """The medians of the chosen tasks, on a site that is set up."""
     skep, script = (Tasks(side(project), prints_timeline=options.timeline) for side in (Skep, Script))
     await_rest(project.laptop)
-    for task in options.only * options.rounds:
-        take_turns(project, task, (skep, script))
+    # A task's rounds follow each other. After a restore, the next backup would have to read all files.
+    for task in options.only:
+        for _ in range(options.rounds):
+            take_turns(project, task, (skep, script))
     times = [
         Row(figure, "s", median(skep.figures[figure]), median(script.figures[figure]), limit)
         for figure, limit in RATIOS_MAX.items()
