@@ -1519,7 +1519,7 @@ export interface StackServiceView {
   imageCommit: string;
 }
 
-export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "volumes" | "init" | "save" | "seal" | "builds" | "abort" | "clean" | "done";
+export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify" | "finish" | "prepare" | "volumes" | "init" | "save" | "seal" | "builds" | "abort" | "clean" | "done";
 
 export interface StackSummary {
   id: string;
