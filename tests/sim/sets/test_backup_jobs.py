@@ -1,13 +1,13 @@
-"""The jobs that a small backup costs, and the checks that stay without the others."""
+"""The jobs that a small backup and a plan cost, and the checks that stay without the others."""
 
 from dataclasses import replace
 
 import pytest
 
-from skep.controller.sets.dump_spaces import FRESH_S
+from skep.controller.sets.plan_results import FRESH_S
 from skep.model.errors import RefusedError
 from skep.model.sets import StoredStackTransfer
-from tests.sim.sets.application import BACKUP, DATA, Application, with_application
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application, with_application
 
 pytestmark = pytest.mark.slow
 
@@ -60,6 +60,24 @@ async def test_only_the_next_start_takes_a_fresh_plans_measurement(app: Applicat
         await app.start(BACKUP)
     free[node] = roomy
     await app.do(BACKUP)
+
+
+@with_application
+async def test_only_a_prompt_restore_of_a_named_set_takes_its_plans_listing(app: Application) -> None:
+    async def jobs_of_start(pause_s: float, *, names_set: bool) -> int:
+        plan = await app.plan(RESTORE)
+        await app.sim.clock.sleep(pause_s)
+        before = created_services(app)
+        await app.start(RESTORE, force=True, set_id=plan.set_id if names_set else "")
+        count = created_services(app) - before
+        assert (await app.result()).state == "succeeded"
+        await app.sim.clock.sleep(60)
+        return count
+
+    await opened(app)
+    assert await jobs_of_start(0, names_set=True) == 2  # it still measures on both nodes
+    assert await jobs_of_start(FRESH_S, names_set=True) == 3
+    assert await jobs_of_start(0, names_set=False) == 3
 
 
 @with_application

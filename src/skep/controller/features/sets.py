@@ -12,6 +12,7 @@ from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.downloads import Downloads
 from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.dump_spaces import DumpSpaces
+from skep.controller.sets.plan_results import PlanResults
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.priorities import JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner
@@ -36,6 +37,7 @@ class SetFeature(Feature):
             backups.jobs,
             core.undone_jobs,
             dump_spaces,
+            PlanResults(clock),
         )
         app_jobs = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known

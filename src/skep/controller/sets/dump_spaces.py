@@ -4,14 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from skep.controller.backups.restic_jobs import ResticJobs
+from skep.controller.sets.plan_results import PlanResults
 from skep.model.engine import Node
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.restic import JobFailure, Space
 from skep.model.transfers import TransferItem
 from skep.ports import Clock, HostControl
-
-FRESH_S = 10.0
-"""How long a plan's measurement serves the start of its backup. A queued backup waits far longer for its dump."""
 
 
 class DumpSpaces:
@@ -28,9 +26,7 @@ class DumpSpaces:
         self._hosts = hosts
         self._login_of = login_of
         self._jobs = jobs
-        self._clock = clock
-        self._planned: dict[tuple[str, str, str], tuple[float, Space]] = {}
-        """By cluster, node and volume, the monotonic time and the result of a plan's measurement."""
+        self._planned = PlanResults[Space](clock)
 
     async def seem_to_fit(self, cluster: str, nodes: Sequence[Node], needed_bytes: Mapping[str, int]) -> bool:
         """Whether the hosts say over SSH that Docker's disks have this much room, by node ID. That needs no job.
@@ -58,11 +54,9 @@ class DumpSpaces:
 
     async def _measure(self, cluster: str, item: TransferItem, *, is_dry_run: bool) -> Space | JobFailure:
         key = (cluster, item.home_id, item.volume)
-        if (planned := self._planned.pop(key, None)) and not is_dry_run:
-            measured_s, planned_space = planned
-            if self._clock.monotonic_s() - measured_s < FRESH_S:
-                return planned_space
+        if (planned := self._planned.take(key)) and not is_dry_run:
+            return planned
         space = await self._jobs.measure(cluster, item.home_id, item.volume, is_expected=True)
         if is_dry_run and isinstance(space, Space):
-            self._planned[key] = (self._clock.monotonic_s(), space)
+            self._planned.keep(key, space)
         return space

@@ -17,6 +17,7 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy, unfinished_jobs
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.sets.dump_spaces import DumpSpaces
+from skep.controller.sets.plan_results import PlanResults
 from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.model import suggest
 from skep.model.app_jobs import scratch_name
@@ -62,6 +63,7 @@ class StackTransferPlanner:
     jobs: runs restic.
     undone_jobs: knows the one-shot jobs whose work the data lacks.
     dump_spaces: measures the volumes whose dumps a backup takes.
+    listings: those that recent plans have read.
     """
 
     records: StackTransferRecords
@@ -71,6 +73,7 @@ class StackTransferPlanner:
     jobs: ResticJobs
     undone_jobs: UndoneJobs
     dump_spaces: DumpSpaces
+    listings: PlanResults[Listing]
 
     # --- Stacks
 
@@ -164,6 +167,13 @@ class StackTransferPlanner:
         node_id = next((node.id for node in nodes if node and not why_closed(node)), "")
         return await self.jobs.listing(observed.stack.cluster, node_id, repository, ListSets(of or observed.stack.name))
 
+    async def _readable_listing(self, observed: StackObservation, repository: str, of: str) -> Listing:
+        """Like `listing`, but a failure is raised."""
+        listing = await self.listing(observed, repository, of)
+        if isinstance(listing, JobFailure):
+            raise _listing_error(repository, listing)
+        return listing
+
     # --- Plans
 
     async def prepare(
@@ -193,7 +203,7 @@ class StackTransferPlanner:
                 owner = await self.owner_of_sets(request.source_stack, owner.cluster)
             last_good = self.records.document(owner.name).last_good  # read first: the listing may lack a later one
             record = self.records.of(owner.name)
-            listing = await self._offered_sets(request, stored.transfer.repository, observed)
+            listing = await self._offered_sets(request, stored.transfer.repository, observed, is_dry_run=is_dry_run)
             if is_lost and (data := _data_for_lost_host(stored, observed.stack, owner.cluster, record, listing)):
                 backup, warnings = data
             else:
@@ -348,12 +358,18 @@ class StackTransferPlanner:
         return dumps_only.why_slow(dumps_only.copy_duration_s(sizes, last_good, plan.view.repository))
 
     async def _offered_sets(
-        self, request: StackTransferRequest, repository: str, observed: StackObservation
+        self, request: StackTransferRequest, repository: str, observed: StackObservation, *, is_dry_run: bool
     ) -> Listing:
-        """List the sets among which a restore or drill chooses."""
-        listing = await self.listing(observed, repository, request.source_stack)
-        if isinstance(listing, JobFailure):
-            raise _listing_error(repository, listing)
+        """List the sets among which a restore or drill chooses.
+
+        A start that names its set takes the listing of its plan. Any other lists again, since a newer set may count.
+        """
+        key = (request.stack, request.source_stack, repository)
+        listing = self.listings.take(key)
+        if is_dry_run or listing is None or all(backup.id != request.set_id for backup in listing.sets):
+            listing = await self._readable_listing(observed, repository, request.source_stack)
+        if is_dry_run:
+            self.listings.keep(key, listing)
         if request.source_stack:
             listing = other_stacks.offered_to(listing, request.stack)
         return selection.candidates(listing, request, observed.stack) if request.selected else listing
@@ -442,9 +458,7 @@ class StackTransferPlanner:
         if request.any_version or not mismatches:
             return [mismatch.text for mismatch in mismatches]
         repository = stored.transfer.repository
-        listing = await self.listing(observed, repository, backup.stack)
-        if isinstance(listing, JobFailure):
-            raise _listing_error(repository, listing)
+        listing = await self._readable_listing(observed, repository, backup.stack)
         sources = {part.volume: part.source for part in backup.parts}
         into = stack.name if request.source_stack else ""
         refusals = (

@@ -255,7 +255,7 @@ def _hostname(inputs: JobInputs) -> str:
 
     A *lane* names jobs that never overlap on a node, such as those of one volume. restic treats a lock as stale if it
     has this host's name, and its process is not in this container. So a job can remove the lock that a killed job of
-    its lane has left, and never the lock of a job that still runs.
+    its lane has left, and never the lock of a job that still runs. A batch has the lane of its first order.
     """
     order = inputs.first
     lane = order.lane if order.lane and order.node else order.name
