@@ -65,16 +65,16 @@ async def test_only_the_next_start_takes_a_fresh_plans_measurement(app: Applicat
 @with_application
 async def test_only_a_prompt_restore_of_a_named_set_takes_its_plans_listing(app: Application) -> None:
     async def jobs_of_start(pause_s: float, *, names_set: bool) -> int:
+        await app.back_up_and_go_on()
         plan = await app.plan(RESTORE)
         await app.sim.clock.sleep(pause_s)
         before = created_services(app)
         await app.start(RESTORE, force=True, set_id=plan.set_id if names_set else "")
         count = created_services(app) - before
         assert (await app.result()).state == "succeeded"
-        await app.sim.clock.sleep(60)
         return count
 
-    await opened(app)
+    await app.open()
     assert await jobs_of_start(0, names_set=True) == 2  # it still measures on both nodes
     assert await jobs_of_start(FRESH_S, names_set=True) == 3
     assert await jobs_of_start(0, names_set=False) == 3
