@@ -47,6 +47,41 @@ def test_a_dependency_that_never_gets_healthy_is_reported_and_passed() -> None:
     assert (after.queued, after.transfer.warning) == ((), "db was not ready after 10m, so web started without it")
 
 
+MIGRATED = (Dependant("migrate", (HEALTHY,)), Dependant("web", (Dependency("migrate", "completed"),)))
+WEB = replace(UP, name="web")
+COMPLETED = VolumeUser("migrate")
+UNSETTLED = replace(COMPLETED, is_unsettled=True)
+
+
+@pytest.mark.parametrize(
+    ("before", "users", "after"),
+    [
+        (("db", "migrate"), (WEB, UNSETTLED), ("db",)),
+        (("db", "migrate"), (WEB, replace(UNSETTLED, is_active=True)), ("db", "migrate")),
+        (("db",), (WEB, COMPLETED), ("db",)),
+        (("db",), (UNSETTLED,), ("db",)),
+        (("db",), (COMPLETED,), ()),
+    ],
+)
+def test_a_completed_job_takes_no_turn_to_stop_but_passes_the_order_on(before, users, after) -> None:
+    stored = at("backup", "stop", stack="shop", dependants=MIGRATED, queued=before)
+    assert dependency_order.queued_to_stop(stored, seen(UP, *users).observed) == after
+
+
+@pytest.mark.parametrize(
+    ("migrate", "queued"),
+    [
+        (COMPLETED, ()),
+        (replace(COMPLETED, is_busy=True), ("web",)),
+        (replace(STOPPED, name="migrate"), ("web",)),
+    ],
+)
+def test_a_completed_job_takes_no_turn_to_start(migrate: VolumeUser, queued: tuple[str, ...]) -> None:
+    order = {"dependants": MIGRATED, "queued": ("migrate", "web"), "turn_s": NOW_S}
+    stored = at("backup", "start", stack="shop", services=("db", "migrate", "web"), **order)
+    assert steps.advance(stored, seen(UP, migrate)).queued == queued
+
+
 def stack(**needs: str) -> StackSpec:
     services = (StackService(name, {}, tuple(map(Dependency, names.split()))) for name, names in needs.items())
     return StackSpec("s", StackContents(tuple(services)))

@@ -1,7 +1,7 @@
 """Orders the stop and the start of a stack's transfer by `depends_on`: dependants stop first, and start last.
 
 A workload whose turn has not come is in the transfer's `queued`: it runs on during the stop, and stays stopped during
-the start. A job or a stopped service takes its turn like any other, so the order also holds across it.
+the start. The order also holds across a job or a stopped service, although that has nothing to stop or to start.
 
 `planner/stacks/stops.py` orders a stop that a user asks for, by the same `depends_on` conditions. That stop is stored
 with each workload, whereas a transfer's stop is stored only with the transfer.
@@ -79,10 +79,24 @@ def in_start_order(names: Collection[str], dependants: Sequence[Dependant]) -> l
 
 
 def queued_to_stop(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
-    """The workloads that must go on running, because a dependant has not stopped yet."""
+    """The workloads that must go on running, because a direct or indirect dependant has not stopped yet.
+
+    An idle workload, such as a completed job, leaves the queue at once. So it takes notice of the stop while its
+    dependants are still stopping, and adds nothing to the outage.
+    """
     running = {*stored.queued, *(user.name for user in observed.users if user.may_run)}
-    needed = needed_by(dependant for dependant in stored.dependants if dependant.name in running)
-    return tuple(name for name in stored.queued if name in needed)
+    idle = {user.name for user in observed.users if not (user.is_wanted or user.is_active)}
+    needed = _all_needed_by(running, stored.dependants)
+    return tuple(name for name in stored.queued if name in needed and name not in idle)
+
+
+def _all_needed_by(names: Collection[str], dependants: Sequence[Dependant]) -> set[str]:
+    """The workloads that any of `names` depends on, even indirectly."""
+    needed: set[str] = set()
+    while names:
+        names = set(needed_by(dependant for dependant in dependants if dependant.name in names)) - needed
+        needed.update(names)
+    return needed
 
 
 def queued_at_start(stored: StoredTransfer) -> tuple[str, ...]:

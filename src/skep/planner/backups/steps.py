@@ -166,6 +166,11 @@ def needs_observation(stored: StoredTransfer) -> bool:
     )
 
 
+def keeps_services_down(stored: StoredTransfer) -> bool:
+    """Whether services are stopped, or wait for their turn to start, so that each pause prolongs their outage."""
+    return bool(stored.transfer.services) and (stored.is_halted or bool(stored.queued))
+
+
 def advance(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """Decide the next state of an active transfer, or that it waits. A wait that has lasted too long fails it."""
     step = stored.transfer.step
@@ -598,7 +603,10 @@ def _start_dependants(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     waited_s = abs(facts.now_s - stored.turn_s)
     waiting = dependency_order.awaited(stored, observed, waited_s)
     if len(waiting) < len(stored.queued):  # a workload starts by leaving the queue
-        return replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
+        started = replace(stored, queued=tuple(waiting), turn_s=facts.now_s)
+        # Nothing waits for a completed job, so its dependants leave the queue in the same write.
+        further = _start_dependants(started, facts) if waiting else started
+        return started if isinstance(further, Wait) else further
     # The dependencies that were started, and are not ready.
     late = sorted({name for names in waiting.values() for name in names}.difference(waiting))
     limit_s = END_S if _start_node_trouble(stored, observed) else STALL_S
