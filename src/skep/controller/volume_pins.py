@@ -585,8 +585,21 @@ async def change_mark(manager: Engine, node_id: str, volume: str, change: Callab
 
     A node that has left the Swarm has none.
     """
+    await change_marks(manager, node_id, {volume: change})
+
+
+async def change_marks(
+    manager: Engine, node_id: str, changes: Mapping[str, Callable[[Mark | None], Mark | None]]
+) -> None:
+    """Like `change_mark`, for several volumes in one update of the node. `changes` go by volume."""
+
+    def changed_labels(node: Node) -> Mapping[str, str]:
+        for volume, change in changes.items():
+            node = replace(node, labels=labels_with(node, volume, change(marks_on(node).get(volume))))
+        return node.labels
+
     for node in await manager.nodes({"id": [node_id]}):
-        await _set_labels(manager, node, lambda now: labels_with(now, volume, change(marks_on(now).get(volume))))
+        await _set_labels(manager, node, changed_labels)
 
 
 async def _set_labels(manager: Engine, node: Node, labels_of: Callable[[Node], Mapping[str, str]]) -> None:

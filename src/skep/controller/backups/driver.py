@@ -119,7 +119,7 @@ class TransferDriver:
         async with asyncio.timeout(steps.STALL_S):
             await work.kills.follow(stored)
             await self._turn(stored, work)
-        return work.pause_s()
+        return work.pause_s(is_outage=steps.keeps_services_down(stored))
 
     async def _after_error(self, work: _Work, error: str) -> float:
         """Decide with the error of a turn as the only fact, so that deadlines and time limits still apply."""
@@ -220,6 +220,9 @@ class TransferDriver:
             return decision
 
         after = await self._records.change_transfer(transfer, advanced)
+        if after and after.is_halted:  # those whose turn to stop has come need not wait for the next observation
+            for name in sorted(set(stored.queued).difference(after.queued)):
+                self._wake(Key(Kind.WORKLOAD, name))
         if waits and waits[0].limit_s == math.inf:  # this time must not count against the limit of a later wait
             work.note_progress()
         self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)

@@ -17,6 +17,9 @@ from skep.ports import Clock
 POLL_MIN_S = 0.05
 POLL_MAX_S = 2.0
 
+OUTAGE_POLL_S = 0.1
+"""The longest pause while services wait for a step, until a hundredth of the step's age is longer."""
+
 CLEANUP_MAX_S = 30.0
 """The longest pause between attempts to remove the jobs of a transfer that has ended."""
 
@@ -72,11 +75,14 @@ class JobWork(Generic[Stored]):
             self.done_bytes = done
             self.note_progress()
 
-    def pause_s(self, *, has_failed: bool = False) -> float:
-        """The time until the next turn."""
+    def pause_s(self, *, has_failed: bool = False, is_outage: bool = False) -> float:
+        """The time until the next turn. `is_outage`: services are down until the transfer gets further."""
         most_s = POLL_MAX_S if self.stored.transfer.is_active else CLEANUP_MAX_S
         least_s = POLL_MAX_S / 4 if has_failed else POLL_MIN_S
-        return min(most_s, max(least_s, self.since(self.stage_s) / 20))
+        age_s = self.since(self.stage_s)
+        if is_outage:
+            most_s = min(most_s, max(OUTAGE_POLL_S, age_s / 100))
+        return max(least_s, min(most_s, age_s / 20))
 
     def doubt(self, *jobs: str) -> None:
         """Note that a request to create these jobs may still be on its way."""

@@ -10,7 +10,7 @@ from functools import partial
 
 from skep.controller.backups.restic_jobs import DISK
 from skep.controller.runs.jobs import Jobs
-from skep.controller.volume_pins import Pins, change_mark
+from skep.controller.volume_pins import Pins, change_marks
 from skep.model.copy_marks import Mark, marks_on
 from skep.model.engine import ClusterKind
 from skep.model.restic import VOLUME_LABEL
@@ -41,15 +41,20 @@ class Marks:
         """The last mark that was set, by node ID and volume."""
 
     async def set_due(self, stored: StoredTransfer) -> None:
-        """Set the marks of this state of a transfer. Only a new one costs a call."""
+        """Set the marks of this state of a transfer. Only a node with new ones costs a call."""
         cluster = stored.transfer.cluster
         if not stored.on_swarm or stored.transfer.kind is TransferKind.BACKUP:
             return
+        unsent: defaultdict[str, dict[str, Mark]] = defaultdict(dict)
         for (node_id, volume), mark in marks.due_marks(stored, await self._pins.declared(cluster)).items():
-            if self._sent.get((node_id, volume)) != mark and cluster in await self._jobs.clusters.names():
+            if self._sent.get((node_id, volume)) != mark:
+                unsent[node_id][volume] = mark
+        for node_id, due in unsent.items():
+            if cluster in await self._jobs.clusters.names():
+                changes = {volume: partial(marks.updated, mark) for volume, mark in due.items()}
                 async with self._jobs.manager(cluster) as manager:
-                    await change_mark(manager, node_id, volume, partial(marks.updated, mark))
-                self._sent[node_id, volume] = mark
+                    await change_marks(manager, node_id, changes)
+                self._sent |= {(node_id, volume): mark for volume, mark in due.items()}
 
     async def recall(self, cluster: str) -> None:
         """Bring the store up to the cluster's marks and jobs. Call this before anything may use one of its volumes.
