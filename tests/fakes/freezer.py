@@ -1,5 +1,6 @@
 """The freezes of backups on simulated hosts."""
 
+import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
@@ -23,7 +24,12 @@ COPIED_BYTES_PER_S = 100_000 * 1024
 
 @dataclass
 class _Backup:
+    """`watch_ends_s` goes by attempt. `vouched` has the parent's content of each volume whose parent holds."""
+
     boot_id: str = ""
+    watch_ends_s: dict[int, float] = field(default_factory=dict)
+    vouched: dict[str, Content] = field(default_factory=dict)
+    busy: tuple[str, ...] = ()
     watched: dict[str, Content | None] = field(default_factory=dict)
     reports: dict[tuple[int, FreezeAction], FreezeReport] = field(default_factory=dict)
 
@@ -81,24 +87,41 @@ class FakeFreezer(FakeLogins):
         key = (order.attempt, order.action)
         if key in backup.reports:
             return backup.reports[key]
+        if order.action is FreezeAction.WATCH and self._is_watching(host, system, backup, order):
+            return FreezeReport(FreezeState.RUNNING)
         if order.action is not FreezeAction.WATCH and backup.boot_id != boot_id(host):
             backup.reports[key] = FreezeReport(FreezeState.DISTURBED, "the host rebooted, or its clock was set")
         else:
             backup.reports[key] = getattr(self, f"_{order.action}")(host, system, backup, order)
         return FreezeReport(FreezeState.RUNNING)
 
-    def _watch(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+    def _is_watching(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> bool:
+        """Begin the attempt's watch if this is its first call. Returns whether it still lasts."""
+        now_s = asyncio.get_running_loop().time()
+        if order.attempt not in backup.watch_ends_s:
+            backup.watch_ends_s[order.attempt] = now_s + system.watch_s
+            self._begin_watch(host, system, backup, order)
+        return now_s < backup.watch_ends_s[order.attempt]
+
+    def _begin_watch(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> None:
         backup.boot_id = boot_id(host)
         for volume in order.volumes:
             for owner in system.freezes:
                 host.volumes.pop(staged_name(owner, volume), None)
             backup.watched[volume] = self._restic.content(host, volume)
             self._restic.watched.add((host.name, volume))
-        changes = {volume: self._vouch(host, system, order, volume) for volume in order.volumes}
-        return replace(DONE, changed_bytes={volume: size for volume, size in changes.items() if size is not None})
 
-    def _vouch(self, host: Host, system: System, order: FreezeOrder, volume: str) -> int | None:
-        """The bytes that differ from the parent, or None if the volume needs a full read."""
+    def _watch(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
+        """End a watch. A volume is busy if its parent holds, and it has changed since the watch began."""
+        parents = {volume: self._vouch(host, system, order, volume) for volume in order.volumes}
+        backup.vouched = {volume: parent for volume, parent in parents.items() if parent is not None}
+        now = {volume: self._restic.content(host, volume) for volume in backup.vouched}
+        backup.busy = tuple(volume for volume in now if now[volume] != backup.watched[volume])
+        changes = {volume: _changed_bytes(backup.vouched[volume], now[volume] or Content()) for volume in now}
+        return replace(DONE, changed_bytes=changes, busy=backup.busy)
+
+    def _vouch(self, host: Host, system: System, order: FreezeOrder, volume: str) -> Content | None:
+        """The content of the parent, or None if the volume needs a full read."""
         parent = order.parents.get(volume)
         records = system.records.get(volume, {}).items()
         kept = {owner: one for owner, one in records if owner == parent or one.repository != order.repository}
@@ -107,7 +130,7 @@ class FakeFreezer(FakeLogins):
         if parent not in kept or kept[parent].boot_id != boot_id(host):
             return None
         before = kept[parent].content
-        return None if before.stamp == now.stamp and before != now else _changed_bytes(before, now)
+        return None if before.stamp == now.stamp and before != now else before
 
     def _record(self, host: Host, system: System, order: FreezeOrder, volume: str) -> Content:
         content = self._restic.content(host, volume) or Content()
@@ -125,7 +148,8 @@ class FakeFreezer(FakeLogins):
 
     def _freeze(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
         now = {volume: self._restic.content(host, volume) for volume in order.volumes}
-        staged = tuple(volume for volume in now if order.stages_all or now[volume] != backup.watched[volume])
+        changed = {volume for volume in now if volume in backup.busy or now[volume] != backup.watched[volume]}
+        staged = tuple(volume for volume in now if order.stages_all or volume in changed)
         if staged and system.freeze_faults:
             return system.freeze_faults.pop(0)
         long_freeze = _long_freeze(backup.watched, now)
@@ -136,10 +160,13 @@ class FakeFreezer(FakeLogins):
             self._restic.put(host, staged_name(order.owner, volume), copy)
             backup.watched[volume] = copy
             self._record(host, system, order, volume)
+        vouched = (volume for volume in staged if volume in backup.vouched)
+        changes = {volume: _changed_bytes(backup.vouched[volume], now[volume]) for volume in vouched}
+        report = replace(DONE, staged=staged, changed_bytes=changes, long_freeze=long_freeze)
         if not any(writers(host, volume) for volume in staged):
-            return replace(DONE, staged=staged, long_freeze=long_freeze)
+            return report
         self._note("freeze", host)
-        return replace(DONE, staged=staged, frozen_s=FROZEN_S, long_freeze=long_freeze)
+        return replace(report, frozen_s=FROZEN_S)
 
     def _compare(self, host: Host, system: System, backup: _Backup, order: FreezeOrder) -> FreezeReport:
         for volume in backup.reports[order.attempt, FreezeAction.FREEZE].staged:

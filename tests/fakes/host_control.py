@@ -40,6 +40,7 @@ class System:
     shutdown_s, off_s: the host answers for this long after a reboot has begun, and is then off, for ever if None.
     ports: the reply of each port to other hosts.
     freeze_faults: the reports of the next freezes.
+    watch_s: the duration of a backup's watch. A volume can only be found busy if this is not 0.
     """
 
     outcome: Outcome = field(default_factory=Outcome)
@@ -57,6 +58,7 @@ class System:
     failed_reboot: str = ""
     has_systemd: bool = True
     freeze_faults: list[FreezeReport] = field(default_factory=list)
+    watch_s: float = 0.0
     freezes: dict = field(default_factory=dict)
     records: dict = field(default_factory=dict)
 
