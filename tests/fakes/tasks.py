@@ -110,8 +110,10 @@ class SimService:
 
     @property
     def replicas(self) -> int | None:
-        """None for a global service."""
+        """None for a global service. A replicated job runs like one replica."""
         mode = self.spec["Mode"]
+        if "ReplicatedJob" in mode:
+            return 1
         return None if "Global" in mode else int(mode["Replicated"].get("Replicas", 1))
 
     @property

@@ -1,6 +1,7 @@
 """A release waits for nothing but its work. No client polls here, as in a deploy from git."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
 import pytest
 
@@ -17,9 +18,11 @@ async def seconds_until(it: Shop, condition: Callable[[], object]) -> float:
     pytest.fail("that has not happened in a minute")
 
 
-async def migrating(it: Shop, image: str) -> None:
+async def migrating(it: Shop, image: str, mode: str = "") -> None:
     """Send a release, and return once its migration runs."""
     migrate = service("migrate", image, HEALTHY_DB, job=True)
+    if mode:
+        migrate = replace(migrate, body={**migrate.body, "Mode": {mode: {}}})
     await it.send(service("db"), migrate, service("web", image, MIGRATED))
     await seconds_until(it, lambda: "migrate" in it.images())
     job = it.swarm.services.named("shop_migrate")
@@ -74,6 +77,30 @@ def test_the_last_migration_does_not_stand_in_for_one_that_has_failed(end: str) 
             host.boot()
         assert "migrate" in await it.message("DeployFailed")
         assert it.images()["web"] == "web:1"
+
+    play(steps, overview=False)
+
+
+def test_an_awaited_job_fails_if_a_restart_of_docker_ends_it() -> None:
+    async def steps(it: Shop) -> None:
+        await migrating(it, "web:1", "ReplicatedJob")
+        job = it.swarm.services.named("shop_migrate")
+        host = it.swarm.nodes[job.tasks[-1].node_id].host
+        await it.sim.clock.sleep(1)
+        host.exits_cleanly = True
+        host.halt()
+        await it.sim.clock.sleep(1)
+        host.boot()
+        assert "a restart of Docker" in await it.message("DeployFailed")
+        await it.restart()
+        await it.sim.clock.sleep(120)
+        assert [task.state for task in job.tasks] == ["complete"]
+        assert {row.slot: row.life for row in (await it.view()).members}["migrate"] == "failed"
+        assert "web" not in it.images()
+        await migrating(it, "web:2", "ReplicatedJob")
+        it.swarm.services.end("shop_migrate", 1, 0)
+        await it.sim.converged(60)
+        assert it.images()["web"] == "web:2"
 
     play(steps, overview=False)
 

@@ -374,7 +374,9 @@ class ServiceActuator:
         workload = self.workload
         if workload.engine_restarts is None or workload.completed_of or left_fields.is_scheduled(found.spec):
             return tasks
-        return await workload.engine_restarts.marked(workload.cluster, engine, found, workload.spec.restart, tasks)
+        return await workload.engine_restarts.marked(
+            workload.cluster, engine, found, workload.spec.restart, tasks, is_awaited=workload.is_awaited
+        )
 
     def _login(self, found: Service | None) -> Login:
         """The login to send with an update, or to create the service with."""

@@ -38,12 +38,22 @@ class EngineRestarts:
         self._first_asked_s: dict[str, float] = {}
 
     async def marked(
-        self, cluster: str, manager: Engine, service: Service, restart: Restart, tasks: Sequence[Task]
+        self,
+        cluster: str,
+        manager: Engine,
+        service: Service,
+        restart: Restart,
+        tasks: Sequence[Task],
+        *,
+        is_awaited: bool = False,
     ) -> Sequence[Task]:
         """The tasks, where the last one of each such replica is `interrupted`.
 
         A completion is final once it is recorded. So a task counts as unfinished until its engine has answered.
+        Swarm's result stands for a job, unless it `is_awaited`: another service starts on its completion.
         """
+        if restart.once and not is_awaited:
+            return tasks
         newest = last_tasks(service, tasks)
         if restart.policy != "none" and any(task.runs for task in tasks):
             newest = [last for last in newest if self._clock.wall_s() - last.since_s < RECENT_S]
@@ -76,11 +86,11 @@ class EngineRestarts:
 
 def _suspects(last: Task, tasks: Sequence[Task], restart: Restart) -> Sequence[Task]:
     """The tasks whose exits keep a replica down: its completion, or else its attempts. `last` is its newest task."""
-    if restart.once or last.desired_state != "shutdown":
+    if last.desired_state != "shutdown":
         return ()
     if last.state == "complete" and restart.may_complete:
         return (last,)
-    if restart.policy == "none" or not restart.attempts_max:
+    if restart.is_one_shot or not restart.attempts_max:
         return ()
     attempts = (task for task in tasks if place_of(task) == place_of(last) and task.template == last.template)
     return [task for task in attempts if task.state in ("complete", "failed")]

@@ -267,6 +267,7 @@ class StackServices:
             rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
             login=self._hash(await self.mark_of_login(image.reference)),
             released=released_fields(document, record, spec),
+            is_awaited=_is_awaited(spec, stack),
         )
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
         desired = replace(desired, awaited=_is_awaited_job(spec, stack))
@@ -313,12 +314,17 @@ def _limits_start(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
     return has_defaults and spec.health_check.start_period_s == START_PERIOD_S and not options.own_start_period
 
 
+def _is_awaited(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
+    """Whether the stack has a service that waits for this one to complete."""
+    return stack is not None and not stack.fault and origin_of(spec).service in stack_of(stack.spec).contents.awaited
+
+
 def _is_awaited_job(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
     """Whether the stack's deploy is unfinished, and has a service that waits for this one to complete."""
-    if stack is None or stack.fault or not spec.restart.may_complete:
+    if stack is None or not (spec.restart.may_complete and _is_awaited(spec, stack)):
         return False
     deploy = current_deploy(stack)
-    return not (deploy.succeeded or deploy.failed) and origin_of(spec).service in stack_of(stack.spec).contents.awaited
+    return not (deploy.succeeded or deploy.failed)
 
 
 def _for_stack(desired: Desired, spec: WorkloadSpec) -> Desired:

@@ -265,8 +265,9 @@ def counted(
     exited, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
     completed = 0 if is_server else len(exited)
     was_stopped = any(t.state not in EXITED_STATES for t in given_up)
-    is_cut_short = any(t.interrupted for t in given_up)
-    stranded = (is_cut_short or (was_stopped and spec.mode != "global")) and spec.restart.policy != "none"
+    is_cut_short = any(t.interrupted for t in (over if spec.restart.once else given_up))
+    may_restart = not spec.restart.once and spec.restart.policy != "none"
+    stranded = may_restart and (is_cut_short or (was_stopped and spec.mode != "global"))
     running = sum(t.runs for t in tasks)
     wanted = _wanted(spec, service, tasks, nodes, len(exited) + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)

@@ -43,6 +43,7 @@ class ServiceWorkload:
     restarted: its newest restart. It is over once `settled`, the newest rolled-out generation, has reached it.
     is_server: a replica that exits with code 0 has failed, although Swarm leaves it down.
     applied: the fingerprint that was last sent to the service.
+    is_awaited: another service of its stack waits for it to complete.
     """
 
     spec: WorkloadSpec
@@ -72,6 +73,7 @@ class ServiceWorkload:
     is_server: bool = False
     engine_restarts: EngineRestarts | None = None
     applied: str = ""
+    is_awaited: bool = False
 
     def has_sent(self, fingerprint: str) -> bool:
         """Whether the newest generation has reached the service, with this fingerprint."""
