@@ -2,10 +2,12 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from skep.model.stack import Dependency
+from skep.store.memory import MemoryStore
 from tests.sim.stack_files import SHOP, service
 from tests.sim.stacks.test_stack_deploys import HEALTHY_DB, MIGRATED, Shop, play
 
@@ -128,5 +130,24 @@ def test_only_steady_services_take_no_turn_of_their_own(case: str, turns: list[s
         await it.deploy(db, api, service("web", "web:2", after_api), resolve_image=resolve)
         told = [event.message for event in await it.core.status.events(0, 0, str(SHOP)) if event.reason == "Deploying"]
         assert told[3 : 3 + len(turns)] == [f"generation 2: {names}" for names in turns]
+
+    play(steps, overview=False)
+
+
+def test_the_services_of_one_turn_do_not_wait_for_each_others_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def steps(it: Shop) -> None:
+        put = MemoryStore.put
+        began_s = []
+
+        async def slow_put(store: MemoryStore, key: str, value: bytes, **conditions: Any) -> int:
+            if key.startswith("spec/workload/"):
+                began_s.append(it.sim.clock.monotonic_s())
+                await it.sim.clock.sleep(1)
+            return await put(store, key, value, **conditions)
+
+        monkeypatch.setattr(MemoryStore, "put", slow_put)
+        await it.deploy(service("api"), service("web"), service("worker"))
+        assert len(began_s) == 3
+        assert max(began_s) - min(began_s) < 1
 
     play(steps, overview=False)

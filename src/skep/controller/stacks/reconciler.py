@@ -6,7 +6,7 @@ the stack that wrote it. After a crash, the next plan therefore contains exactly
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -72,6 +72,9 @@ POLL_S = 1.0
 # all services. A pause in proportion keeps a deploy's work from growing with their square.
 SERVICES_PER_S = 500
 UNPACED_SERVICES = 10
+
+WRITES_AT_ONCE = 10
+"""The workloads that are written concurrently, so that the store can commit them together."""
 
 CLUSTER_AGE_S = 10.0
 """The time after which a prepared cluster is checked again. Every change of a workload wakes its stack."""
@@ -149,6 +152,13 @@ def _was_killed(tasks: Sequence[Task], stack: SpecDocument) -> bool:
     """Whether a task from before the stack's newest deploy has since outlasted its grace period."""
     killed = (task for task in tasks if task.state == "shutdown" and task.exit_code == KILLED_CODE)
     return any(task.created_s < stack.history[0].when_s <= task.since_s for task in killed)
+
+
+async def _finish_all(writes: Iterable[Awaitable[None]]) -> None:
+    """Run the writes concurrently. The first error is raised after all have ended, so that none outlives its lock."""
+    for result in await asyncio.gather(*writes, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
 
 
 class StackReconciler:
@@ -483,9 +493,12 @@ class StackReconciler:
                 workload = workload_key(key.name, service)
                 removed = await self._catalog.mark_removed(workload, author, term=self._records.term)
                 self._report_change("removed", removed)
-            for service in plan.deploy:
+            for first in range(0, len(plan.deploy), WRITES_AT_ONCE):
                 await self._require_current(document)
-                await self._deploy(document, check.cluster, service, author, created_in[service])
+                await _finish_all(
+                    self._deploy(document, check.cluster, service, author, created_in[service])
+                    for service in plan.deploy[first : first + WRITES_AT_ONCE]
+                )
 
     async def _created_in(self, document: SpecDocument, cluster: str, service: str) -> int:
         """The generation that creates the service, or 0 if it is adopted. A rollback removes no adopted service."""
