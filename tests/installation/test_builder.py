@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -18,6 +19,7 @@ from skep.cli.stack_files import StackFlags
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder
+from skep.installation.builds.origins import Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.stack_files import read_records, read_stacks, stack_reader
 from skep.model.build_record import BuildRecord
@@ -103,6 +105,20 @@ async def test_on_the_servers_an_unchanged_image_takes_the_newer_commit(project:
     await project.install(again=True, records=records)
     assert records.current()["shop/web"].tag == project.record.tag
     assert records.current()["shop/web"].commit == git(project.root, "rev-parse", "HEAD").strip()
+
+
+async def test_equal_builds_share_each_reading_of_their_source(project: Project) -> None:
+    contexts = {"web": "shop", "worker": "shop", "other": "other"}
+    services = "".join(f"  {name}: {{build: ../../../{context}}}\n" for name, context in contexts.items())
+    write(project.root / "prod" / FILE, f"services:\n{services}")
+    write(project.root / "other/Dockerfile", "one")
+    commit(project.root)
+    write(project.dockerfile, "two")
+    with patch.object(Source, "origin", autospec=True, side_effect=Source.origin) as origin:
+        await project.install(again=True)
+    assert origin.call_count == 4  # two sources, for the plan and again before the build
+    records = read_records(project.secrets.folder)
+    assert {name for name, record in records.items() if record.dirty} == {"shop/web", "shop/worker"}
 
 
 async def test_only_a_changed_image_gets_a_new_tag(project: Project) -> None:

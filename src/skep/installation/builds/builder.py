@@ -14,7 +14,7 @@ from itertools import groupby
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.guard import BuildGuard, MakeRoom
 from skep.installation.builds.leaks import leak_warnings
-from skep.installation.builds.origins import Origin, Source
+from skep.installation.builds.origins import Origin, Origins, Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.builds.secret_steps import secrets_digest
 from skep.installation.builds.source_warnings import gap_warnings, origin_warnings
@@ -144,6 +144,7 @@ class FolderBuilder:
         lines: list[str] = []
         refusals = [*_mixed_architectures(states)]
         self._due = []
+        origins = Origins(self._folder.path)
         for build in self._builds:
             source = Source(self._folder.path, build)
             record = build.record
@@ -158,7 +159,7 @@ class FolderBuilder:
             elif record is None and self._restores and not self._again:
                 refusals.append(self._unrecorded(build))
             elif record is None or self._again:
-                self._due.append(_Due(build, source.origin()))
+                self._due.append(_Due(build, origins.of(build)))
                 lines += self._new_lines(self._due[-1], is_lost=is_lost)
             elif is_lost and needs_all:
                 refusals.append(self._lost(build, record))
@@ -307,7 +308,8 @@ class FolderBuilder:
         # Each service has a tag of its own, since two names may give the same repository.
         tags = {due.build.name: f"{new_tag}{number:x}" for number, due in enumerate(self._due)}
         images = {name: image_of(name, tag) for name, tag in tags.items()}
-        due_now = [self._with_current_origin(due) for due in self._due]
+        origins = Origins(self._folder.path)
+        due_now = [self._with_current_origin(due, origins) for due in self._due]
         try:
             await self._run_bakes(host, images)
             ids = await host.image_ids([*images.values(), *(due.build.image for due in due_now)])
@@ -351,12 +353,12 @@ class FolderBuilder:
         self._console.confirm("the servers run, but nothing was built or deployed")
         await self.build(self._hosts[plan.builder])
 
-    def _with_current_origin(self, due: _Due) -> _Due:
+    def _with_current_origin(self, due: _Due, origins: Origins) -> _Due:
         """Look at the source again, since the question and the hosts' steps may have taken minutes."""
         source = Source(self._folder.path, due.build)
         if due.kept and not source.equals(due.kept.commit):
             raise RefusedError(f"{due.build.name}: the source has changed since the plan. Nothing was built")
-        return due if due.kept else replace(due, origin=source.origin())
+        return due if due.kept else replace(due, origin=origins.of(due.build))
 
     async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:
         async with self._guard.building(host), host.engine_socket() as engine:

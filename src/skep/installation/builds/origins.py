@@ -1,5 +1,6 @@
 """Asks git which commit a build's source is at."""
 
+import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -158,6 +159,20 @@ class Source:
     def _git(self, *arguments: str) -> str | None:
         """The output of git in the context, or None if it fails."""
         return git_output(self._context, *arguments) if self._context else None
+
+
+class Origins:
+    """One reading of the sources in a `folder`. Builds with equal keys, such as a server and its worker, share it."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._known: dict[str, Origin] = {}
+
+    def of(self, build: ServiceBuild) -> Origin:
+        keys = json.dumps(build.keys, sort_keys=True)
+        if keys not in self._known:
+            self._known[keys] = Source(self._folder, build).origin()
+        return self._known[keys]
 
 
 def _entries(output: str) -> list[str]:
