@@ -18,12 +18,17 @@ TAG_TIME = "b%Y%m%d-%H%M%S"
 """The start of a tag, for `strftime`. A hyphen and random digits follow."""
 
 PATTERNS = {
-    "tag": r"\w[\w.-]{0,127}",
+    "tag": r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}",
     "commit": r"(?:[0-9a-f]{40}|[0-9a-f]{64})?",
-    "keys": r"\w*",
+    "keys": r"[A-Za-z0-9_]*",
     "builder": r"[0-9a-f.:]*",
-    "time": r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ",
+    "time": r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z",
 }
+r"""The patterns of a record's texts, for the file and the API.
+
+They spell out their characters. In pydantic, `\w` matches all of Unicode, and 128 of them take 12 MB of memory.
+"""
+
 _RESTORE = "skep writes this file: restore it from version control. In a merge, keep each service's later build"
 
 
@@ -115,7 +120,7 @@ def parse_record(name: str, fields: object) -> BuildRecord:
     if not isinstance(fields, dict) or not isinstance(fields.get("dirty"), bool):
         raise _invalid(f"is damaged. {_RESTORE}", name)
     for key, pattern in PATTERNS.items():
-        if not (isinstance(fields.get(key), str) and re.fullmatch(pattern, fields[key], re.ASCII)):
+        if not (isinstance(fields.get(key), str) and re.fullmatch(pattern, fields[key])):
             raise _invalid(f"is missing or invalid. {_RESTORE}", f"{name}.{key}")
     try:
         datetime.fromisoformat(fields["time"])
