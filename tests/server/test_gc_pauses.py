@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.server.daemon import IDLE_STEP_S, STEP_S, UNFREEZE_EVERY_S, Freezer, collect_while_busy
+from skep.server.daemon import IDLE_STEP_S, STEP_S, UNFREEZE_EVERY_S, Freezer, collect_everything, collect_while_busy
 
 
 class Loop:
@@ -47,6 +47,15 @@ def test_collections_of_the_young_set_nothing_aside(clock: Clock) -> None:
     gc.collect(0)
     gc.collect(1)
     assert gc.get_freeze_count() == before
+
+
+def test_a_collection_of_everything_frees_frozen_cycles_and_freezes_nothing(clock: Clock) -> None:
+    loop = Loop()
+    seen = weakref.ref(loop)
+    gc.collect()
+    del loop
+    collect_everything()
+    assert (seen(), gc.get_freeze_count()) == (None, 0)
 
 
 def test_what_only_the_collector_can_free_is_found_within_an_hour(clock: Clock) -> None:

@@ -15,7 +15,7 @@ from skep.controller.leadership.election import POLL_S
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.leadership import STEADY_S, Candidate, Lease, LeaseLosses
 from skep.server.assembly import HostEngine
-from skep.server.daemon import tear_down
+from skep.server.daemon import collect_everything, tear_down
 from skep.server.shared_server import SharedServer
 from skep.server.store_commands import back_up
 from skep.server.stores import close_local_store
@@ -102,6 +102,24 @@ def joined(folder: Path, replicas: FakeReplicas, **flags: str) -> SharedServer:
     return SharedServer(
         settings, ReplicatedStore(replicas.driver()), no_engine, Candidate(folder.name, "", folder.name)
     )
+
+
+async def test_a_followers_api_is_freed_when_it_begins_to_lead(tmp_path: Path) -> None:
+    server = joined(tmp_path / "a", FakeReplicas())
+    gateway = Gateway(server, None, collect_garbage=collect_everything)
+    assert await readiness(gateway) == 503
+    followed = weakref.ref(server.plane())
+    gc.freeze()  # as the daemon does with all that survives a full collection
+    running = asyncio.create_task(server.run())
+    try:
+        await holds(lambda: server.plane().is_ready())
+        assert await readiness(gateway) == 200
+        assert followed() is None
+    finally:
+        gc.unfreeze()
+        await gateway.close()
+        running.cancel()
+        await asyncio.wait([running])
 
 
 async def test_lost_leases_are_a_problem_until_a_term_lasts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,6 +10,7 @@ A change that may have reached a leader is never sent again. The client is told 
 import asyncio
 import re
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -81,6 +82,7 @@ class Gateway:
     """The ASGI application behind all listeners, which decides where each request is served.
 
     The peer listener sets `is_forwarded` and `accepts_stale` in the scope's state.
+    `collect_garbage` frees the application of the previous control plane, so that the next one can reuse its memory.
     """
 
     def __init__(
@@ -89,11 +91,13 @@ class Gateway:
         web: WebServer | None,
         waits: Waits | None = None,
         revocations: Revocations | None = None,
+        collect_garbage: Callable[[], None] = lambda: None,
     ) -> None:
         self._leadership = leadership
         self._web = web
         self._waits = waits or Waits()
         self._revocations = revocations
+        self._collect_garbage = collect_garbage
         self._keys = PeerKeys(leadership)
         self._watch = LeaderWatch(leadership)
         self._built: tuple[ControlPlane, ASGIApp] | None = None
@@ -127,8 +131,11 @@ class Gateway:
     def _api(self) -> ASGIApp:
         """The application of the current control plane. It is built again whenever the plane is a new one."""
         plane = self._leadership.plane()
-        if self._built is None or self._built[0] is not plane:
+        if self._built is not None and self._built[0] is not plane:
+            self._built = None
             _forget_routes()
+            self._collect_garbage()
+        if self._built is None:
             self._built = plane, create_api(plane, self._web, self._leadership, self._revocations)
         return self._built[1]
 

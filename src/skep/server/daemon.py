@@ -203,7 +203,7 @@ async def _serve_shared(
     """Serves as one of several servers. On `stop`, the lease is freed before the listeners have closed."""
     server = await SharedServer.join(settings, stack)
     web = _web_server(settings)
-    gateway = Gateway(server, web, revocations=server.revocations)
+    gateway = Gateway(server, web, revocations=server.revocations, collect_garbage=collect_everything)
     stack.push_async_callback(gateway.close)
     api = RevocationGuard(gateway, server.revocations)
     peer_server = PeerServer(settings.peer_listen, api, server)
@@ -439,6 +439,16 @@ class Freezer:
             return
         self._unfreeze_at_s = self._now_s() + UNFREEZE_EVERY_S
         gc.unfreeze()
+
+
+def collect_everything() -> None:
+    """Collects all cycles now, the frozen ones too. It takes 0.2 s on a small installation.
+
+    The survivors stay unfrozen until the next full collection, because a request that is about to end may hold garbage.
+    """
+    gc.unfreeze()
+    gc.collect()
+    gc.unfreeze()
 
 
 STEP_S = 0.1
