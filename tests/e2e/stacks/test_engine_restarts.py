@@ -79,3 +79,23 @@ def test_workers_return_and_no_migration_runs_twice(skep: ProxiedSkep, tmp_path:
     eventually(lambda: running(skep), ["shop_clean", "shop_limited"])
     skep.await_converged()
     assert len(docker("service", "ps", "-q", "shop_migrate").split()) == 1
+
+
+def test_a_job_that_the_restart_ends_starts_no_dependant_until_a_retry(skep: ProxiedSkep, tmp_path: Path) -> None:
+    go = tmp_path / "go"
+    migrate = service(f"[ -e /notes/go ] && exit; {WORK.format(0)}") | {"volumes": [f"{tmp_path}:/notes"]}
+    migrate["deploy"] = {"mode": "replicated-job", "endpoint_mode": "dnsrr", "restart_policy": {"condition": "none"}}
+    web = service(WORK.format(0)) | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+    file = tmp_path / "compose.yaml"
+    file.write_text(json.dumps({"services": {"migrate": migrate, "web": web}}))
+    skep.run("stack", "deploy", "-c", str(file), "--resolve-image", "never", "shop")
+    eventually(lambda: running(skep), ["shop_migrate"])
+
+    skep.engine.restart()
+    waited = skep.call("wait", "stack/shop", *WAIT[1:])
+    assert (waited.returncode, running(skep)) == (1, [])
+    assert "a restart of Docker" in waited.stdout + waited.stderr
+
+    go.touch()
+    skep.run("stack", "retry", "shop", *WAIT)
+    assert running(skep) == ["shop_web"]
