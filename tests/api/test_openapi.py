@@ -49,6 +49,7 @@ OPAQUE |= {f"/v1/stacks/{{name}}/{verb}{end}" for verb in ("restore", "drill") f
 OPAQUE |= {f"/v1/clusters/{{name}}/maintenance{end}" for end in ("", "/plan")}  # needs a command or a reboot
 OPAQUE |= {f"/v1/installation/repositories{end}" for end in ("", "/plan")}  # its secrets must be Base64
 OPAQUE |= {"/v1/source/plan"}  # git's rules decide what names a branch
+OPAQUE |= {"/v1/build-records"}  # a time must be in the calendar
 load_all_checks()
 (OPAQUE_CHECK,) = CHECKS.get_by_names(["positive_data_acceptance"])
 ANSWER_CHECKS = CHECKS.get_by_names(

@@ -68,11 +68,11 @@ class _Part:
     def __init__(self, front: WholeFront, name: str) -> None:
         self._front, self._name = front, name
 
-    def __getattr__(self, method: str) -> Any:
-        async def call(*arguments: Any, **named: Any) -> Any:
-            return await attrgetter(f"{self._name}.{method}")(await self._front.started())(*arguments, **named)
+    def __getattr__(self, name: str) -> "_Part":
+        return _Part(self._front, f"{self._name}.{name}")
 
-        return call
+    async def __call__(self, *arguments: Any, **named: Any) -> Any:
+        return await attrgetter(self._name)(await self._front.started())(*arguments, **named)
 
 
 class LateFront(WholeFront):
