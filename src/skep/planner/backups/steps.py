@@ -157,6 +157,8 @@ PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STA
 
 def needs_observation(stored: StoredTransfer) -> bool:
     """Whether the present step depends on the volume's users, nodes or pins."""
+    if stored.transfer.step is TransferStep.WAIT and stored.awaits_dumps:
+        return False
     return stored.transfer.step not in (
         *EXCLUSIVE,
         TransferStep.QUEUED,
