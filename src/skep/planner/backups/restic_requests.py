@@ -46,6 +46,9 @@ from skep.planner.render.service_spec import if_set
 NO_VOLUME_CODE = 20
 DISK_FULL_CODE = 28
 
+FULL_DISK_S = 5
+"""A read fails once its node's disk has been full for this long."""
+
 # Paths in the job's container.
 _SECRETS = "/run/secrets"
 _LOCAL = "/repository"
@@ -71,6 +74,14 @@ locking() {{
     call "$@"; code=$?
     [ $code = 11 ] || return $code
     call unlock >&2; call unlock >&2; call --retry-lock 1m "$@"
+}}
+is_disk_full() {{ [ "$(stat -f -c %f /cache)" -lt 256 ]; }}
+end_on_full_disk() {{
+    trap 'kill $! 2>/dev/null; wait $!; exit {DISK_FULL_CODE}' USR1
+    while sleep 1 && kill -0 $$; do
+        if is_disk_full; then full_s=$((full_s + 1)); else full_s=0; fi
+        [ "$full_s" != {FULL_DISK_S} ] || kill -USR1 $$
+    done </dev/null >/dev/null 2>&1 &
 }}
 report() {{
     while sleep 1 >/dev/null && kill -0 $$; do
@@ -109,6 +120,7 @@ copy-volume)
     await cp -a "$SKEP_ROOT{_SOURCE}/." "$2" && await sync -f "$2"; exit;;
 read)
     export RESTIC_CACHE_DIR="$SKEP_ROOT{_EMPTY_CACHE}"
+    end_on_full_disk
     report
     if [ -n "$3" ]; then read_changes "$2" "$3"; else read_small "$2"; fi; code=$?
     rm -rf "{READ_FOLDER}"
@@ -123,7 +135,7 @@ esac
 if [ -n "$SKEP_LIST" ]; then locking "$@" >{_OUTPUT} && call snapshots --no-lock "$SKEP_LIST"
 else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then identify >&2; fi
 code=$?
-[ $code = 1 ] && [ "$(stat -f -c %f /cache)" -lt 256 ] && exit {DISK_FULL_CODE}
+[ $code = 1 ] && is_disk_full && exit {DISK_FULL_CODE}
 exit $code
 """
 """The script that carries out one order, for busybox's shell. Users' text reaches it only as arguments and variables.
@@ -145,6 +157,9 @@ files are removed before a restore, once a dry run has shown that the snapshot c
 A read starts with an empty cache, because the node's would hide missing trees. `stats` loads the trees first, since
 `dump` crashes on a missing one. `dump` reports no progress, so the kernel's count of its output stands in. That is
 rounded down to a MiB, or else the network requests of a stuck job would count as progress.
+
+If that cache finds no room, restic retries its download for 15 minutes, while the services may be stopped. So a read
+ends itself on a full disk.
 """
 
 
