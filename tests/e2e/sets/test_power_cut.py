@@ -1,4 +1,4 @@
-"""With `every: 5m`, the database's host loses power under a visitor. The commands of `skep status` bring it back."""
+"""With `every: 5m`, the database's host loses power under a visitor. The command of `skep status` brings it back."""
 
 import json
 import re
@@ -130,7 +130,7 @@ def uploads(host: SshHost) -> set[str]:
     return set(inside(host, "web", "cat /uploads/*").split())
 
 
-def test_the_printed_commands_restore_all_that_status_promised(laptop: Laptop, tmp_path: Path) -> None:
+def test_the_printed_command_restores_all_that_status_promised(laptop: Laptop, tmp_path: Path) -> None:
     manager, worker = laptop.boot(2)
     with restic.rest_server(laptop.network.engine, tmp_path) as storage, laptop.explaining_failures():
         install(laptop, f"{storage.url}/backups")
@@ -144,7 +144,7 @@ def test_the_printed_commands_restore_all_that_status_promised(laptop: Laptop, t
                 assert "Only the dumps" in laptop.skep("stack", "wait", "shop", "backup")
             worker.stop()
 
-        eventually(lambda: len(advised_commands(laptop.skep("status"))), 2, poll_s=10)
+        eventually(lambda: len(advised_commands(laptop.skep("status"))), 1, poll_s=10)
         asked_s = time.time()
         status = laptop.skep("status")
         files_s = saved_s(manager, "files")
@@ -153,13 +153,15 @@ def test_the_printed_commands_restore_all_that_status_promised(laptop: Laptop, t
         assert asked_s - shown_age_s(status, "database writes") <= dump_s
         assert set() < before(orders, files_s) < before(orders, dump_s)
 
-        restore_set, load_dump = advised_commands(status)
-        type_and_agree(laptop, restore_set)
-        assert before(orders, files_s) <= rows(manager) <= uploads(manager)
-        type_and_agree(laptop, load_dump)
+        complete = json.loads(manager.run("skep stack backups shop -o json"))["sets"][0]["id"]
+        [restore] = advised_commands(status)
+        type_and_agree(laptop, restore)
         assert before(orders, dump_s) <= rows(manager)
         assert before(orders, files_s) <= uploads(manager)
         print(f"Of {len(orders)} orders, {len(rows(manager))} rows and {len(uploads(manager))} uploads are back.")
+
+        laptop.skep("stack", "restore", "shop", "--at", complete, "--yes", "--wait")
+        assert before(orders, files_s) <= rows(manager) <= uploads(manager)
 
         assert "Add one of these" in laptop.skep("stack", "restore", "shop", "--yes", exits=1)
         assert re.search(r"\(files\) +[\d.]+KiB$", laptop.skep("stack", "backups", "shop"), re.MULTILINE)
