@@ -201,6 +201,23 @@ def test_describe_and_wait_show_the_last_failure(shell: Shell, front: FrontDoubl
 
 
 @pytest.mark.parametrize(
+    ("frames", "between"), [(7, []), (8, ["      at frame 0"]), (30, ["  [23 lines left out]"])], ids=str
+)
+def test_the_error_above_a_stack_trace_is_shown(
+    shell: Shell, first: LoggingContainer, frames: int, between: list[str]
+) -> None:
+    trace = [f"    at frame {number}" for number in range(frames)]
+    for text in ("starting", "Error: connect ECONNREFUSED", *trace, "}", "", "Node.js v22"):
+        first.write(text)
+    first.exit(failed=True)
+
+    shown = shell.skep("workload", "describe", "web").out.partition("Last output")[2].splitlines()[1:-1]
+
+    assert shown[:-3] == ["  Error: connect ECONNREFUSED", *between, *(f"  {text}" for text in trace[-7:])]
+    assert shown[-1] == "  Node.js v22"
+
+
+@pytest.mark.parametrize(
     ("image", "count", "is_shown"),
     [("web:1", 2, True), ("web:2", 1, False), ("web:2", 2, False), ("web:1", 1, False)],
     ids=["scaled", "released", "both", "retried"],

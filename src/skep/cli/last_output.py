@@ -1,7 +1,7 @@
 """The last output of a failed container, for `describe` and `--wait`."""
 
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 
 from skep.cli.api_requests import path_of
@@ -13,6 +13,8 @@ from skep.cli.values import parse_time_ns
 from skep.model import suggest
 
 LAST_LINES = 10
+SEARCHED_LINES = 200
+"""The lines in which the start of a stack trace is sought."""
 LAST_LINE_WIDTH = 500
 LAST_LINES_TIMEOUT_S = 3.0
 """The time for reading the output. It only adds to a report, so an unreachable node must not hold that up."""
@@ -24,7 +26,7 @@ def last_output(client: Client, workload: str, stack: str, since_s: float = 0.0,
     Empty if it has written none since the Unix time `since_s`, or if the workload is gone.
     If it `advises`, it ends with the command for all of the output. `stack` is empty if the workload has none.
     """
-    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
+    path = f"{path_of('workload', workload)}/logs?failed=true&tail={SEARCHED_LINES}&since={int(since_s)}"
     try:
         events = list(EventStream[LogMessage](client, path, LAST_LINES_TIMEOUT_S))
     except CommandError as error:
@@ -33,6 +35,7 @@ def last_output(client: Client, workload: str, stack: str, since_s: float = 0.0,
     lines = [line for event in events if event.kind == "lines" for line in event.data]
     if not lines:
         return []
+    texts = [without_controls(line["text"]).expandtabs() for line in lines]
     last = lines[-1]
     replica, node, id = map(plain, (last["replica"], last["node"], last["id"]))
     written = moment(parse_time_ns(last["time"]) // 10**9)
@@ -40,9 +43,26 @@ def last_output(client: Client, workload: str, stack: str, since_s: float = 0.0,
     return [
         "",
         f"Last output of the failed container of {replica} on {node} ({written}):",
-        *(INDENT + cut(without_controls(line["text"]).expandtabs(), LAST_LINE_WIDTH) for line in lines),
+        *(INDENT + cut(text, LAST_LINE_WIDTH) for text in _ending(texts)),
         *([f"To see all of it, run `{command}`."] if id and advises else []),
     ]
+
+
+def _ending(texts: Sequence[str]) -> list[str]:
+    """The last lines. If they begin inside an indented block, the line that heads this block comes first.
+
+    Node and Java print the error above its stack frames, which would otherwise be all that is shown.
+    """
+    earlier, last = texts[:-LAST_LINES], texts[-LAST_LINES:]
+    headings = [index for index, text in enumerate(earlier) if _is_at_margin(text)]
+    if not headings or not last[0].startswith(" "):
+        return list(last)
+    heading, *skipped = earlier[headings[-1] :]
+    return [heading, *(skipped if len(skipped) < 2 else [f"[{len(skipped)} lines left out]"]), *last]
+
+
+def _is_at_margin(text: str) -> bool:
+    return bool(text) and not text.startswith(" ")
 
 
 def last_outputs(
