@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 from skep.cli.client import Client
 from skep.cli.domain_lines import domains_of
 from skep.cli.output import plain
-from skep.cli.responses import DomainView, KeyView, Status, UrlView
-from skep.cli.tables import objects, url_text
+from skep.cli.responses import DomainView, KeyView, UrlView
+from skep.cli.tables import url_text
 from skep.model.durations import duration_text
 from skep.model.urls import ANSWER_S
 
@@ -72,11 +72,6 @@ class UrlWait:
             lines.append(f"{key} is rolled out, but after {duration_text(ANSWER_S)}:")
             lines += [plain(f"{url['service']}: {_text(url)}. {url['advice']}").rstrip() for url in urls]
         return "\n".join([*lines, f"Nothing was rolled back. To wait again, run `skep wait {' '.join(self.pending)}`."])
-
-
-def probed_views(client: Client) -> list[KeyView]:
-    """The views of all services with a domain or URL, with the results of new probes."""
-    return with_new_probes(client, objects(client.get("/v1/status", returns=Status)))
 
 
 def with_new_probes(client: Client, workloads: Iterable[KeyView]) -> list[KeyView]:

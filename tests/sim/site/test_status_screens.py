@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from skep.cli.install.report import probed_domain_lines
 from tests.sim.own_hosts import B
 from tests.sim.site.three_applications import COLUMNS, LINES, NOTES, STACKS, Owner, three_applications
 
@@ -19,6 +20,15 @@ THREE_STACKS = {
     "shop": NOTES.replace("notes", "shop").replace("app:", "web:"),
 }
 """Each has one service with data, so each needs a restore of its own."""
+
+WIKI_WITHOUT_DATABASE = """
+services:
+  db: {image: "web:2", healthcheck: {test: "true", interval: 1s}}
+  web:
+    image: web:1
+    depends_on: {db: {condition: service_healthy}}
+    x-skep: {domain: wiki.example.org, port: 80}
+"""
 
 
 def cells(text: str) -> list[list[str]]:
@@ -79,6 +89,22 @@ def test_no_domain_counts_as_down_after_a_failover() -> None:
         assert owner.status(is_terminal=False).startswith("Domains: not checked yet\n")
         owner.sleep(60)
         assert owner.status().startswith("prod: 3 of 3 hosts, 3 of 3 domains\n")
+
+
+def test_the_domain_of_a_service_that_was_never_created_counts() -> None:
+    with three_applications() as owner:
+        owner.site.site.swarm.services.unhealthy_images["web:2"] = "connection refused"
+        owner.run(owner.site.send("wiki", WIKI_WITHOUT_DATABASE))
+        owner.sleep(120)
+
+        assert owner.status().startswith("prod: 3 of 3 hosts, 3 of 4 domains, 1 not checked yet\n")
+        status = owner.status(is_terminal=False)
+        end_of_install = "\n".join(probed_domain_lines(owner))
+        for text in (status, end_of_install):
+            assert text.startswith("Domains: 3 of 4 up, 1 not checked yet\n  wiki.example.org   is not checked yet\n")
+            assert "Cause: wiki_web has not been deployed yet" in text
+        assert probed_domain_lines(owner, ["wiki"])[0] == "Domains: not checked yet"
+        assert probed_domain_lines(owner, ["blog"])[0] == "Domains: 1 of 1 up"
 
 
 def test_a_failed_backup_is_told_with_its_cause_and_its_command() -> None:

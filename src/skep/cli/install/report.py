@@ -6,13 +6,14 @@ from contextlib import contextmanager
 
 from skep.cli.board import active_board, brief_progress
 from skep.cli.client import Client
-from skep.cli.domain_lines import Domain, domain_lines, domains, notes, results_text, summary
+from skep.cli.domain_lines import Domain, domains_at, lines_of, notes, results_text, summary
 from skep.cli.errors import CommandError
 from skep.cli.install.short.reminders import remind
 from skep.cli.install.source import line_end_warning
 from skep.cli.output import INDENT, flush, plain, say
-from skep.cli.responses import KeyView
-from skep.cli.url_wait import after_certificate_orders, probed_views
+from skep.cli.responses import KeyView, Status, UrlView
+from skep.cli.tables import objects
+from skep.cli.url_wait import after_certificate_orders, with_new_probes
 from skep.cli.wait import open_progress
 from skep.installation.builds.records import FolderRecords
 from skep.installation.folder import Folder, display_path
@@ -39,17 +40,26 @@ def probed_domain_lines(
     A workload is left out if the state of its domains `is_told` already.
     """
     try:
-        views = [view for view in probed_views(client) if not stacks or view["stack"] in stacks]
+        status = client.get("/v1/status", returns=Status)
+        views = [view for view in with_new_probes(client, objects(status)) if not stacks or view["stack"] in stacks]
         views = [view for view in views if not is_told(view)]
         with open_progress() as progress:
             views = after_certificate_orders(client, views, progress.say)
     except CommandError as error:
         return [f"Domains: not checked, because {plain(str(error))}"]
-    return _short_domain_lines(domains(views)) if active_board() else domain_lines(views)
+    found = domains_at([*(url for view in views if (url := view["url"])), *_undeployed_urls(status, stacks)])
+    return _short_domain_lines(found) if active_board() else lines_of(found)
+
+
+def _undeployed_urls(status: Status, stacks: Collection[str]) -> list[UrlView]:
+    """The URLs that only a stack lists, because their services still wait for their deploy."""
+    deployed = {view["name"] for view in status["workloads"] if view.get("url")}
+    named = (view for view in objects(status) if not stacks or view["name"] in stacks)
+    return [url for view in named for url in view.get("urls", ()) if url["service"] not in deployed]
 
 
 def _short_domain_lines(found: Sequence[Domain]) -> list[str]:
-    """Like `domain_lines`, but the domains with the same result share a line."""
+    """Like `lines_of`, but the domains with the same result share a line."""
     if not found:
         return []
     results = dict.fromkeys(domain.result for domain in found)

@@ -1,7 +1,7 @@
 """Answers the queries about objects, clusters, problems and events, from the store and the last reconciles."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -22,12 +22,15 @@ from skep.controller.status.views import ViewCache, after_losses, formed_view, s
 from skep.model.builds import BUILD_PREFIX
 from skep.model.errors import NotReadyError
 from skep.model.overview import Overview, ProblemView
-from skep.model.spec import Key, Kind
+from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import ClusterState, Event
 from skep.model.urls import UrlView
-from skep.model.views import ClusterView, KeyView, ListedViews, RevisionView, UnmanagedStackView
+from skep.model.views import ClusterView, KeyView, ListedViews, MemberView, RevisionView, UnmanagedStackView
+from skep.planner.stacks.deploy import ServiceState
+from skep.planner.urls.reports import undeployed_view
+from skep.planner.urls.targets import Target, targets_of
 from skep.ports import Engines, Secrets, Store
-from skep.store.documents import SpecDocument, runs_path
+from skep.store.documents import SpecDocument, runs_path, spec_of
 
 
 class Describer(Protocol):
@@ -110,8 +113,7 @@ class Status:
         if self.commit_of and document.key.kind is Kind.STACK:
             view = replace(view, commit=await self.commit_of(document, view))
         if document.key.kind is Kind.STACK:
-            urls = (self.url_of(Key(Kind.WORKLOAD, member.id)) for member in view.members)
-            view = replace(view, urls=tuple(filter(None, urls)))
+            view = replace(view, urls=tuple(self._stack_urls(view, document)))
         if BUILD_PREFIX.encode() in document.spec:
             commits = await self._commits.of_revisions(document.history[:1])
             view = replace(view, image_commit=",".join(commits.get(document.generation, ())))
@@ -119,6 +121,14 @@ class Status:
         schedule = await self._schedules.of(document)
         url = self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view
+
+    def _stack_urls(self, view: KeyView, document: SpecDocument) -> Iterator[UrlView]:
+        """The URLs of a stack's services. Those of a waiting service are listed, or its site would seem complete."""
+        for member in view.members:
+            if url := self.url_of(Key(Kind.WORKLOAD, member.id)):
+                yield url
+            elif member.life == ServiceState.WAITING and (targets := _declared_targets(document, member)):
+                yield undeployed_view(member.id, targets)
 
     async def _catch_up(self) -> None:
         """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
@@ -272,3 +282,10 @@ class Status:
 def _with_ages(listed: ListedViews) -> tuple[KeyView, ...]:
     aged = zip(listed.views, listed.ages_s, strict=True)
     return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)
+
+
+def _declared_targets(document: SpecDocument, member: MemberView) -> tuple[Target, ...]:
+    """The domains and the URL that a stack's spec gives one of its services."""
+    spec = None if document.fault else spec_of(document.spec)
+    services = spec.contents.services if isinstance(spec, StackSpec) else ()
+    return next((targets_of(member.id, service.options) for service in services if service.name == member.slot), ())

@@ -48,6 +48,13 @@ def url_view(spec: WorkloadSpec, targets: tuple[Target, ...], watch: Watch) -> U
     )
 
 
+def undeployed_view(service: str, targets: tuple[Target, ...]) -> UrlView:
+    """The state of the domains of a service that waits for its deploy. No proxy knows them yet."""
+    cause = f"{service} has not been deployed yet"
+    domains = (DomainView(target.name, cause=cause, is_routed=target.is_routed, is_new=True) for target in targets)
+    return UrlView(service, without_query(targets[0].check.url), domains=tuple(domains))
+
+
 def without_answers(view: UrlView) -> UrlView:
     """The view in which each domain that has answered, in any way, counts as not probed. Failures stay."""
     domains = tuple(map(_without_answer, view.domains))
