@@ -53,7 +53,8 @@ def _ending(texts: Sequence[str]) -> list[str]:
 
     Node and Java print the error above its stack frames, which would otherwise be all that is shown.
     """
-    earlier, last = texts[:-LAST_LINES], texts[-LAST_LINES:]
+    earlier = texts[:-LAST_LINES]
+    last = texts[-LAST_LINES:]
     headings = [index for index, text in enumerate(earlier) if _is_at_margin(text)]
     if not headings or not last[0].startswith(" "):
         return list(last)
