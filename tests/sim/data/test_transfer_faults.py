@@ -32,22 +32,22 @@ CASES = [
 ]
 
 
-async def prepared(shop: Shop, kind: TransferKind) -> tuple[Machine, Machine]:
-    """The source and the target of a transfer that takes all of its steps."""
+async def prepared(shop: Shop, kind: TransferKind, step: TransferStep | None = None) -> tuple[Machine, Machine]:
+    """The source and the target of a transfer that takes this step. A restore measures only a target without data."""
     source, other = await shop.open()
     await shop.let_machines_stay_dead()
     if kind is MOVE:
         shop.restic.write(other.host, "shop_data", "an earlier life")
     if kind is RESTORE:
         await shop.do(BACKUP)
-    return source, other if kind is MOVE else source
+    return source, other if kind is MOVE or step is TransferStep.MEASURE else source
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("kind", "step", "fault"), CASES)
 def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: TransferStep, fault: str) -> None:
     async def test(shop: Shop) -> None:
-        source, target = await prepared(shop, kind)
+        source, target = await prepared(shop, kind, step)
         await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
         await shop.reach(step)
         if step in (
