@@ -15,14 +15,16 @@ RUN python3 -m venv --without-pip /opt/skep \
     && uv pip install --quiet --no-deps --require-hashes --requirement requirements.lock
 COPY LICENSE README.md pyproject.toml ./
 COPY src src
-# Remove the build tools, and apsw's tests and programs. Compile bytecode now, because the directory is read-only at run time.
+# Remove the build tools, the type stubs, and apsw's tests and programs.
+# Compile bytecode now, because the directory is read-only at run time.
 # Packages that only build, highlight code or render Markdown need no bytecode, because skep does none of that.
-# Nor does it load apsw's Python modules, or wcwidth's tables for particular terminals.
+# Nor does it load apsw's Python modules, wcwidth's tables for particular terminals, or websockets' own clients and servers.
 RUN uv pip install --quiet --no-deps --no-build-isolation . \
-    && uv pip uninstall --quiet editables hatchling pathspec pluggy trove-classifiers \
+    && uv pip uninstall --quiet editables hatchling packaging pathspec pluggy trove-classifiers \
+    && find /opt/skep/lib -name '*.pyi' -delete \
     && rm -rf /opt/skep/lib/python3*/site-packages/apsw/tests /opt/skep/lib/python3*/site-packages/apsw/sqlite_extra_binaries \
-    && python3 -m compileall -q -j 0 \
-        -x '/site-packages/(apsw|cffi|markdown_it|packaging|pycparser|pygments|wcwidth/table_grapheme_overrides)/' /opt/skep/lib
+    && unused='apsw|cffi|markdown_it|pycparser|pygments|wcwidth/table_grapheme_overrides|websockets/(asyncio|legacy|sync|trio)' \
+    && python3 -m compileall -q -j 0 -x "/site-packages/($unused)/" /opt/skep/lib
 
 FROM ${BASE} AS runtime
 RUN command -v ssh \
