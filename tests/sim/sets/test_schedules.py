@@ -144,7 +144,7 @@ def test_the_first_command_for_a_lost_node_brings_the_data_back(has_left: bool) 
             app.sim.world.stop(app.home(DATA))
         app.rows.clear()
         problems = await app.problems(120)
-        assert "shop_data is 3 min old. To restore it" in problems["WaitingForVolume"].advice
+        assert "shop_data is 3 min old. To restore elsewhere" in problems["WaitingForVolume"].advice
         advice = (problem.advice for problem in problems.values() if "shop_data" in problem.advice)
         [command] = {re.findall("`(.*?)`", text)[0] for text in advice}
         match = re.fullmatch(r"skep stack restore shop --from (\S+) --node (\S+) --at (\w+) --wait", command)
