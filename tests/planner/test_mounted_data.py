@@ -7,7 +7,7 @@ import pytest
 from skep.model.spec import Mount, Restart, WorkloadSpec
 from skep.planner.volumes.checks import unpinned_data
 from skep.planner.volumes.sharing import shared_volumes
-from skep.planner.volumes.unmounts import lost_mounts
+from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
 
 DATA = Mount("volume", "/data", "data")
 PGDATA = replace(DATA, target="/var/lib/postgresql/data")
@@ -41,6 +41,22 @@ def test_a_databases_volume_may_move_only_with_its_image() -> None:
     moved = replace(old, mounts=(replace(DATA, target="/var/lib/postgresql"),))
     assert lost_mounts(old, moved)
     assert not lost_mounts(old, replace(moved, image="postgres:18"))
+
+
+@pytest.mark.parametrize(
+    ("image", "env", "lost", "is_advised"),
+    [
+        ("postgres:18", (), PGDATA, False),
+        ("postgres:18-alpine", (), replace(PGDATA, target=f"{PGDATA.target}/"), False),
+        ("postgres:17", (), PGDATA, True),
+        ("postgres:18", (("PGDATA", PGDATA.target),), PGDATA, True),
+        ("postgres:18", (), DATA, True),
+        ("web:18", (), PGDATA, True),
+    ],
+)
+def test_no_mount_is_advised_with_which_postgres_does_not_start(image, env, lost, is_advised) -> None:
+    remedy = unmount_risk(WorkloadSpec("db", image, 1, env=env), lost).remedy
+    assert remedy.startswith("Keep the mount") is is_advised
 
 
 OVERLAPPING = replace(WEB, updating=replace(WEB.updating, order="start-first"))

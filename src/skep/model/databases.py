@@ -103,6 +103,16 @@ def data_folder(
     return DataFolder(layout.path, layout.volume, is_certain=is_official and bool(layout.volume))
 
 
+def has_former_mount(image: str, variables: Mapping[str, str], targets: Collection[str]) -> bool:
+    """Whether PostgreSQL's official image, from 18 on, has a mount at the data folder of the earlier versions.
+
+    With such a mount, the image creates no database, and exits.
+    """
+    folder = data_folder("postgres", image, variables, (), targets)
+    is_moved = folder.volume == postgres.POSTGRES_HOME and "PGDATA" not in variables
+    return folder.is_certain and is_moved and postgres.FORMER_DATA in targets
+
+
 def suitable_database(
     image: str, variables: Mapping[str, str], words: Sequence[str], mounts: Mapping[str, str]
 ) -> Database:

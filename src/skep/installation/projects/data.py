@@ -15,7 +15,7 @@ from skep.installation.projects.containers import Container, find_containers, so
 from skep.installation.projects.database_signs import SQLITE_ENDINGS, Sign, find_sign, is_server_kept, server_folder
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import NO_DATA, Answers, Flag, MountKind, Question, code_fault
-from skep.model.database_servers.postgres import POSTGRES_HOME
+from skep.model.database_servers.postgres import FORMER_DATA, POSTGRES_HOME
 from skep.model.databases import is_within
 from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.mounts import RELATIVE
@@ -138,7 +138,7 @@ def _misplaced_mount(container: Container) -> Section | None:
     folder = server_folder(container)
     if not folder or not is_within(folder.path, POSTGRES_HOME) or is_server_kept(container, folder):
         return None
-    usual = (POSTGRES_HOME, f"{POSTGRES_HOME}/data")
+    usual = (POSTGRES_HOME, FORMER_DATA)
     mounts = container.service.get("volumes", ())
     return next((mount for mount in mounts if target_of(mount) in usual and container.mounts[target_of(mount)]), None)
 

@@ -19,7 +19,8 @@ from skep.model.database_servers.record import (
 )
 
 POSTGRES_HOME = "/var/lib/postgresql"
-_DATA = f"{POSTGRES_HOME}/data"
+FORMER_DATA = f"{POSTGRES_HOME}/data"
+"""The data folder of the official image up to version 17."""
 _MOVED_IN = 18
 """From this version on, the image keeps its data in a folder for each major version."""
 
@@ -28,9 +29,9 @@ def _layout(image: str, targets: Collection[str]) -> Layout:
     major = int(major_of(image).partition(".")[0] or 0) if server_in(image) == "postgres" else 0
     if not major:  # the mounts must tell the version, and a drill shows whether they are right
         versioned = (path for path in sorted(targets) if re.fullmatch(rf"{POSTGRES_HOME}/\d+(/docker)?", path))
-        return Layout(path=next(versioned, _DATA), volume="")
+        return Layout(path=next(versioned, FORMER_DATA), volume="")
     if major < _MOVED_IN:
-        return Layout(path=_DATA, volume=_DATA)
+        return Layout(path=FORMER_DATA, volume=FORMER_DATA)
     return Layout(path=f"{POSTGRES_HOME}/{major}/docker", volume=POSTGRES_HOME)
 
 

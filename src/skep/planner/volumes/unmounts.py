@@ -2,6 +2,7 @@
 
 import posixpath
 
+from skep.model.databases import has_former_mount
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.volumes.checks import data_mounts
@@ -39,5 +40,14 @@ def unmount_risk(new: WorkloadSpec, lost: Mount) -> Risk:
         RiskKind.MOUNT_LOST,
         text,
         f"services.{new.stack.service}.volumes" if new.stack else "",
-        remedy=f"Keep the mount at {lost.target}, unless the change is meant",
+        remedy=_remedy(new, posixpath.normpath(lost.target)),
     )
+
+
+def _remedy(new: WorkloadSpec, target: str) -> str:
+    if has_former_mount(new.image, dict(new.env), [target]):
+        return (
+            "By default, PostgreSQL 18 and newer do not start with that mount. "
+            "If it has a database, dump that first, with the image and the settings that wrote it"
+        )
+    return f"Keep the mount at {target}, unless the change is meant"

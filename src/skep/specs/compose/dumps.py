@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from skep.model.database_images import has_official_layout, has_own_layout, server_in
-from skep.model.database_servers.postgres import POSTGRES_HOME
-from skep.model.databases import SERVERS, Database, DataFolder, data_folder, suitable_database
+from skep.model.database_servers.postgres import FORMER_DATA
+from skep.model.databases import SERVERS, Database, DataFolder, data_folder, has_former_mount, suitable_database
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
 from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
@@ -17,8 +17,6 @@ from skep.specs.compose.shapes import EXTENSION, Context, Section, choice, text
 from skep.specs.compose.yaml_tree import Node
 
 _TOGETHER = ("dump_of", "dump", "load")
-
-_FORMER_DATA = f"{POSTGRES_HOME}/data"
 
 _OVERRIDE = "To replace the mounts of an included file, write `volumes: !override`"
 
@@ -75,13 +73,13 @@ def with_database(options: ServiceOptions, service: Section, body: JsonObject, n
         namespace.report.warn(own.at("database"), f"write {actual}, or each backup fails: {cause}")
     folder = data_folder(database, *server)
     volume = server.mounts.get(folder.holder(server.mounts))
-    has_former_mount = _has_former_mount(folder, server)
+    is_outdated = has_former_mount(server.image, server.variables, server.mounts)
     if not volume:
-        namespace.report.error(own.at("database"), _no_volume(database, folder, has_former_mount))
+        namespace.report.error(own.at("database"), _no_volume(database, folder, is_outdated))
         return options
-    if has_former_mount:
+    if is_outdated:
         risk = "with it, PostgreSQL 18 and newer create no database, and exit"
-        namespace.report.warn(own.at("database"), f"remove the mount at {_FORMER_DATA}: {risk}. {_OVERRIDE}")
+        namespace.report.warn(own.at("database"), f"remove the mount at {FORMER_DATA}: {risk}. {_OVERRIDE}")
     if has_own_layout(server.image) and not folder.is_certain:
         risk = f"each new container may start empty, because this image does not keep its data in {folder.path}"
         advice = "dump the data, and then mount the volume as the image's manual says"
@@ -114,18 +112,15 @@ def _server_of(body: JsonObject) -> _Server:
     return _Server(str(container.get("Image", "")), variables, words, mounts)
 
 
-def _has_former_mount(folder: DataFolder, server: _Server) -> bool:
-    """Whether PostgreSQL's official image, from 18 on, has a mount at the data folder of the earlier versions."""
-    is_moved = folder.volume == POSTGRES_HOME and "PGDATA" not in server.variables
-    return folder.is_certain and is_moved and _FORMER_DATA in server.mounts
+def _no_volume(database: Database, folder: DataFolder, is_outdated: bool) -> str:
+    """The error of a `database` whose volume is not found. A volume at a guessed path would lose the data.
 
-
-def _no_volume(database: Database, folder: DataFolder, has_former_mount: bool) -> str:
-    """The error of a `database` whose volume is not found. A volume at a guessed path would lose the data."""
+    is_outdated: the service has the mount of an earlier version of PostgreSQL.
+    """
     if folder.is_certain:
         advice = f"Mount one at {folder.mount_point}. If the server already has data, that would hide it: dump it first"
-        if has_former_mount:
-            advice += f". Remove the mount at {_FORMER_DATA}, which is for versions up to 17. {_OVERRIDE}"
+        if is_outdated:
+            advice += f". Remove the mount at {FORMER_DATA}, which is for versions up to 17. {_OVERRIDE}"
         return f"the data in {folder.path} is in no named volume. {advice}"
     setting = SERVERS[database].folder_setting
     return (
