@@ -12,7 +12,8 @@ _SAMPLE = re.compile(
 )
 _HEADING = re.compile(r"^#{2,} (.*)$", re.MULTILINE)
 _PLACEHOLDER = re.compile(r"\{\w+\}")
-_DURATION = r"\b(?:\d[\d.]* ?(?:ms|s|min|m|h|d|seconds?|minutes?|hours?|days?)(?![a-z]) ?)+"
+_SPAN = r"\d[\d.]* ?(?:ms|s|min|m|h|d|seconds?|minutes?|hours?|days?)"
+_DURATION = rf"\b{_SPAN}(?: ?{_SPAN})*\b"
 _VARYING = re.compile(
     "|".join(
         (
