@@ -122,6 +122,26 @@ def test_the_death_of_the_host_in_dns_is_one_alert(leaderless_s: float, phase_s:
     served(body)
 
 
+@pytest.mark.parametrize("phase_s", range(0, 30, 3))
+@pytest.mark.parametrize("lost", [A, D], ids=["the Swarm's leader", "a worker"])
+def test_a_host_that_is_known_to_be_down_is_not_blamed_as_a_proxy(lost: str, phase_s: float) -> None:
+    async def body(site: Site) -> None:
+        await site.deploy("proxy", PROXY.replace("node.role==manager", ""))
+        await site.clock.sleep(60 + phase_s)
+        site.site.switch(lost, on=False)
+        site.probes.is_up = lambda address: address != lost
+        seen = []
+        for _ in range(90):
+            is_known = any(problem.reason == "HostDown" for problem in site.core.status.monitor.known_problems.values())
+            await site.clock.sleep(1)
+            [shop] = (domain for domain in site.core.urls.domains() if domain.name == "shop.test")
+            if is_known:
+                seen.append((tuple(proxy.node for proxy in shop.proxies if not proxy.answers), shop.advice))
+        assert (set(seen), len(shop.proxies)) == ({((), "")}, 4)
+
+    served(body)
+
+
 def test_nothing_is_resolved_until_dns_leads_to_a_proxy_again() -> None:
     async def body(site: Site) -> None:
         site.site.switch(B, on=False)

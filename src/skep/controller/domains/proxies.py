@@ -67,6 +67,10 @@ class Proxies:
                 readings.listed_s = self._clock.monotonic_s()
         return readings.swarm
 
+    def expire(self, cluster: str) -> None:
+        """Let the next question list the cluster's proxies anew."""
+        self._readings[cluster].listed_s = -math.inf
+
     async def failed_order(self, cluster: str, proxy: Proxy, name: str) -> FailedOrder | None:
         """The proxy's last error about a certificate for this name. None if it has none, or its log is unreadable."""
         readings = self._readings[cluster]

@@ -201,6 +201,7 @@ class Urls:
 
     def probe_soon(self, cluster: str) -> None:
         """Probe the cluster's services, so that one alert can name an event and all that it has hit."""
+        self._proxies.expire(cluster)
         for name, service in self._services.items() if self._observations.is_ready() else ():
             if not service.lock.locked() and self._cluster(name) == cluster:
                 self._tasks.wake(name)
@@ -382,7 +383,13 @@ class Urls:
             return uncertified(target, failure, unverified)
 
         proxies = await self._proxies.of(cluster, service)
-        return None if proxies is None else tuple(await asyncio.gather(*map(ask, proxies)))
+        if proxies is None:
+            return None
+        replies = await asyncio.gather(*map(ask, proxies))
+        silent = {one.proxy.node_id for one in replies if one.reply.fault is UrlFault.CONNECTION}
+        if silent:  # the Swarm may have found their hosts dead while the requests waited, and then no proxy is to blame
+            silent -= {proxy.node_id for proxy in await self._proxies.of(cluster, service) or proxies}
+        return tuple(one for one in replies if one.proxy.node_id not in silent)
 
     async def _needed(self, spec: WorkloadSpec) -> list[tuple[SpecDocument, WorkloadSpec]]:
         """The service itself, and the workloads that may be its proxy or database."""
