@@ -83,8 +83,16 @@ class SampleSite:
                 self.edit(stack, service, **settings)
         laptop.skep("env", "set", "shop", "POSTGRES_PASSWORD", text=f"{SECRET_PREFIX}database")
         commit(laptop.folder, "Add the applications")
-        laptop.skep("deploy", "--yes")
+        laptop.skep("deploy", "shop", "notes", "--yes")
+        self._deploy_blog_beside_host3()
         self.sell(3)
+
+    def _deploy_blog_beside_host3(self) -> None:
+        """Start the blog on the other hosts. Its next release then moves one replica to host3, which a guide drains."""
+        manager = self.laptop.hosts[0]
+        manager.run("docker node update --availability pause host3")
+        self.laptop.skep("deploy", "blog", "--yes")
+        manager.run("docker node update --availability active host3")
 
     def edit(self, stack: str, service: str, **settings: object) -> None:
         """Set keys of a service in the stack's own file."""
