@@ -43,6 +43,10 @@ def test_an_id_that_begins_like_a_duration_is_no_part_of_the_duration_before_it(
     assert form("backed up  8 s  7d4646fbbe7f7d9b") == form("backed up  1m17s  131b94adf613abe5")
 
 
+def test_a_crash_has_one_form_whether_swarm_or_skep_notices_it():
+    assert form("web: a new container has crashed:\n  task: non-zero exit (1)") == form("web: task: non-zero exit (1)")
+
+
 def test_the_time_in_a_name_is_no_part_of_the_form():
     assert form("run report-20270104-100124-1") == form("run report-20270211-235959-1")
     assert form("web:b20270104-101929-b6df5b0") == form("web:b20270211-104645-68bf360")

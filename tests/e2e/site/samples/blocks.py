@@ -35,6 +35,9 @@ _VARYING = re.compile(
 )
 """Times, IDs, keys, durations, sizes and counts, replicas, hosts, addresses and versions."""
 
+_CRASH_SEEN_BY_SKEP = "a new container has crashed: "
+"""Either Swarm or skep is the first to notice the crash of a release. Only skep puts these words before the error."""
+
 
 @dataclass(frozen=True)
 class Sample:
@@ -85,7 +88,8 @@ def _pattern(start: str) -> re.Pattern[str]:
 
 def form(output: str) -> list[str]:
     """The words of an output, with `#` for all that varies between runs. Line breaks vary too, so they are dropped."""
-    return _VARYING.sub(" # ", " ".join(output.split())).split()
+    text = " ".join(output.split()).replace(_CRASH_SEEN_BY_SKEP, "")
+    return _VARYING.sub(" # ", text).split()
 
 
 def without(output: str, *passages: str) -> str:
