@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from tests.e2e.site.pages import File, section, steps
 from tests.e2e.site.samples.reader import Reader
-from tests.e2e.site.samples.site import CRASHING_BLOG, SampleSite
+from tests.e2e.site.samples.site import CRASHING_BLOG, STACKS, SampleSite
 from tests.e2e.waiting import eventually
 from tests.engines.git import commit
 from tests.engines.git import git as run_git
@@ -182,6 +182,7 @@ def recover(site: SampleSite, reader: Reader) -> None:
     laptop = site.laptop
     spare_host = laptop.hosts[2]
     spare_host.run("systemctl stop skep")
+    laptop.skep("wait", *(f"stack/{name}" for name in (*STACKS, "proxy")))  # that server may have been the leader
     reader.take("skep install", under="Repair a host")
 
     for stack in ("notes", "shop"):
