@@ -64,9 +64,10 @@ def test_a_site_is_released_backed_up_and_restored(site: Site, shop: Application
             backed_up = back_up(site, customers)
             shop.await_drill()
         assert customers.acknowledged() <= customers.stored()
-        # A rollback leaves the data as it is, and says so until the backup by hand has accepted that.
+        # The rollback's notice about the data lasts until the next deploy. If that takes longer than `wait_s`, the
+        # receiver gets an alert. Its resolution follows only once the notice has been gone for as long.
+        eventually(site.internet.open_problems, set())
         assert {problem["reason"] for problem in site.internet.told("problems")} <= {"DataNotRolledBack"}
-        assert site.internet.open_problems() == set()
         assert site.internet.heartbeats.requests
 
         with phase("site: lose a host and restore"), customers.expecting(down=WITH_DATA):
