@@ -31,6 +31,7 @@ LONGEST_FIRST = (
     "tests/e2e/sets/test_databases.py",
     "tests/e2e/sets/test_dumps.py",
     "tests/e2e/sets/test_power_cut.py",
+    "tests/e2e/sets/test_durable_restores.py",
     "tests/e2e/sets/test_recipes.py",
     "tests/e2e/sets/test_stops_and_faults.py",
     "tests/e2e/sets/test_before_release.py",

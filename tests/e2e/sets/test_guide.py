@@ -23,6 +23,8 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
 
     def run(line: str) -> str:
         program, *words = shlex.split(line.replace("busybox cp", f"--entrypoint=cp {IMAGE}"), comments=True)
+        if program == "sync":
+            return docker(worker, "run", "--rm", "--entrypoint=sync", IMAGE)
         if program == "docker":
             return docker(worker, *words)
         return shop.deploy() if words[0] in ("deploy", "install") else skep.run(*words)

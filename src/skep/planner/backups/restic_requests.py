@@ -97,6 +97,7 @@ identify() {{
     if [ $# = 1 ] && [ -f "$1" ]; then printf '"id": "%s"\\n' "$(echo "$1" | cut -d/ -f3)"
     else call cat config --no-lock; fi
 }}
+flush() {{ [ -z "$SKEP_WRITES" ] || await sync -f "$SKEP_ROOT$SKEP_WRITES"; }}
 {SHORT_READS}
 case $1 in
 measure)
@@ -117,7 +118,7 @@ copy-volume)
     [ -n "$(ls -A "$SKEP_ROOT{_SOURCE}")" ] || {{ echo 'its source is empty' >&2; exit 1; }}
     report
     await find "$2" -mindepth 1 -maxdepth 1 -exec rm -rf {{}} + || exit
-    await cp -a "$SKEP_ROOT{_SOURCE}/." "$2" && await sync -f "$2"; exit;;
+    await cp -a "$SKEP_ROOT{_SOURCE}/." "$2" && flush; exit;;
 read)
     export RESTIC_CACHE_DIR="$SKEP_ROOT{_EMPTY_CACHE}"
     end_on_full_disk
@@ -133,7 +134,7 @@ restore)
     fi;;
 esac
 if [ -n "$SKEP_LIST" ]; then locking "$@" >{_OUTPUT} && call snapshots --no-lock "$SKEP_LIST"
-else locking "$@"; fi && if [ -n "$SKEP_IDENTIFY" ]; then identify >&2; fi
+else locking "$@"; fi && flush && if [ -n "$SKEP_IDENTIFY" ]; then identify >&2; fi
 code=$?
 [ $code = 1 ] && is_disk_full && exit {DISK_FULL_CODE}
 exit $code
@@ -143,6 +144,9 @@ exit $code
 Its arguments are a command of restic, or one of its own: `measure`, `seal`, `copy-volume`, `read` or `idle`. If the
 repository is locked, it removes the stale locks and tries once more. SKEP_LIST has it list snapshots afterwards, and
 SKEP_IDENTIFY print the repository's ID. It checks for a full disk itself, because restic cannot log its error on one.
+
+restic leaves restored files in the page cache. So a job ends only when SKEP_WRITES, the volume that it writes, is on
+its disk. Otherwise a power cut would bring old or empty files back after the pin, the mark and the success were stored.
 
 `unlock` runs twice, because it spares a lock whose process ID one of its own threads happens to have.
 
@@ -299,6 +303,7 @@ def _order_variables(order: Order) -> dict[str, str]:
         "RESTIC_CACHE_DIR": _root(order) + _EMPTY_CACHE if has_no_cache else "/cache",
         "SKEP_BYTES": str(action.size_bytes or "") if isinstance(action, restic.Read) else "",
         "SKEP_ROOT": _root(order),
+        "SKEP_WRITES": _written_path(action) if isinstance(action, restic.Restore | restic.CopyVolume) else "",
         "SKEP_DATABASE": "yes" if isinstance(action, restic.Backup) and action.image else "",
         "SKEP_LIST": _listed_after(action),
         "SKEP_IDENTIFY": "yes" if _identifies(action) else "",
@@ -323,6 +328,11 @@ def _identifies(action: restic.Action) -> bool:
 def path_of(volume: str, *, is_dump: bool = False) -> str:
     """The path of a volume, or of its dump, in its snapshots."""
     return f"{DUMPS if is_dump else VOLUMES}/{volume}"
+
+
+def _written_path(action: restic.Restore | restic.CopyVolume) -> str:
+    """The path of the volume that an action fills, below the root of its order."""
+    return path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)
 
 
 def read_volume(order: Order) -> tuple[str, str] | None:
@@ -356,9 +366,8 @@ def _order_mounts(order: Order, missing: Collection[str]) -> list[JsonObject]:
         # MUST_EXIST makes that creation fail, so that no job takes a new, empty volume for the data.
         mounts.append({**_volume(*read, DriverConfig={"Options": {MUST_EXIST: "true"}}), "ReadOnly": True})
     if isinstance(action, restic.Restore | restic.CopyVolume):
-        path = path_of(action.source, is_dump=isinstance(action, restic.Restore) and action.is_dump)
         labels = {key: literal(value) for key, value in action.labels.items()}
-        mounts.append(_volume(action.volume, _root(order) + path, Labels=labels))
+        mounts.append(_volume(action.volume, _root(order) + _written_path(action), Labels=labels))
     if isinstance(action, restic.FetchBuild):
         path = f"{BUILDS}/{action.build.stack}"
         mounts.append(_volume(action.volume, path, DriverConfig={"Options": {MUST_EXIST: "true"}}))

@@ -110,6 +110,7 @@ kill $progress
 [ $role = dump ] || exit 0
 [ -s "$folder/dump" ] || fail {EMPTY_CODE}
 size >"$folder/size" || fail 1
+! command -v sync >/dev/null || sync "$folder/dump" "$folder/size" "$folder" 2>/dev/null || fail 1
 """
 """Runs a user's `dump`, `load` or `verify` in any POSIX shell, with the dump's file as its stdout or stdin.
 
@@ -118,6 +119,7 @@ that a load notices a truncated one. After the role and the folder, its argument
 does not know their contents, so they are hidden here. A recipe writes its report to descriptor 6, the log's stdout.
 
 A dump waits until its helper job has opened the folder to all users. Root waits too, since that job checks the space.
+It ends by flushing its file, or else the job that saves it after a power cut would find only a part.
 """
 
 _HEALTH_SCRIPT = """
@@ -152,11 +154,12 @@ check)
     [ -n "$(find . -type f -size +0 | head -n 1)" ] || exit {EMPTY_CODE}
     find . -type l ! -name '*.sock' -exec readlink {{}} ';' | while read -r link; do
         for mount; do case $link/ in "$mount"/*) exit {LINK_CODE};; esac; done
-    done;;
+    done && sync -f .;;
 esac
 """
 """Lets any user write a scratch volume, empties one, or checks that a copy has left all its data in its volume.
 
+`check` also flushes that volume, since a server need not do so when it stops.
 `open` may get the bytes that must be free, and a folder to measure. It then prints the free bytes, and that size.
 """
 
