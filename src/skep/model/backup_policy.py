@@ -1,8 +1,9 @@
 """Where, when and how a volume or a stack is backed up. A policy enters no request and no fingerprint."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Final, Literal
+from hashlib import sha256
+from typing import Final, Literal, Self
 
 STOP_DEADLINE_S = 600.0
 """The default limit on the stop of a volume's services for a backup or move."""
@@ -45,6 +46,24 @@ class Keep:
     yearly: int = 0
 
 
+USUAL_KEEP = Keep(daily=7, weekly=4)
+
+
+def usual_schedule(name: str) -> str:
+    """The nightly schedule of a stack or volume whose policy writes none."""
+    return f"{_minute_of(name)} 3 * * *"
+
+
+def usual_drill(stack: str) -> str:
+    """The weekly schedule of drills for a policy that writes none."""
+    return f"{_minute_of(stack)} 5 * * 0"
+
+
+def _minute_of(name: str) -> int:
+    """Spread names over an hour. This must never change: each stack's policy would then differ from its stored one."""
+    return int.from_bytes(sha256(name.encode(errors="replace")).digest()[:4], "big") % 60
+
+
 @dataclass(frozen=True, slots=True)
 class BackupPolicy:
     """The backups of a volume, which go `to` a repository of the settings.
@@ -52,6 +71,8 @@ class BackupPolicy:
     schedule: if empty, only a command starts a backup. An empty `timezone` is UTC.
     keep: None keeps every snapshot.
     stop_deadline_s: the writers start again after this time, and the backup fails.
+    no_schedule: the file says `schedule: false`. Otherwise admission gives a stack's policies the usual schedule.
+    implied_since_s: the wall time at which admission has done so, or 0.
     """
 
     to: str
@@ -60,6 +81,17 @@ class BackupPolicy:
     keep: Keep | None = None
     while_: While = "stopped"
     stop_deadline_s: float = STOP_DEADLINE_S
+    no_schedule: bool = False
+    implied_since_s: float = 0.0
+
+    @property
+    def has_implied_schedule(self) -> bool:
+        """Whether no file has written its schedule. Its backups then stop no service, and push no others out."""
+        return bool(self.implied_since_s)
+
+    def as_written(self) -> Self:
+        """The policy without an implied schedule."""
+        return replace(self, schedule="", implied_since_s=0.0) if self.has_implied_schedule else self
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,12 +101,16 @@ class StackPolicy(BackupPolicy):
     drill: the schedule of its drills, in `timezone`. If empty, only a command starts one.
     every_s: the interval of its *frequent* backups, which come beside the scheduled ones. 0 stands for none.
     implied_keep: no file has written `keep`, so it comes from `every`.
+    no_drill: the file says `drill: false`.
+    implied: no file has written the policy. Admission has given it to a stack with data.
     """
 
     before_release: BeforeRelease = False
     drill: str = ""
     every_s: float = 0.0
     implied_keep: bool = False
+    no_drill: bool = False
+    implied: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,6 +76,7 @@ class ServiceOptions:
     hold: requests to its domains wait while a release has stopped it.
     sticky: a cookie keeps each visitor on one replica.
     scheme: the protocol that the container speaks on `port`.
+    unsaved_paths: the paths in its containers whose data skep need not save, such as the target of a host folder.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -112,6 +113,7 @@ class ServiceOptions:
     hold: bool = True
     sticky: bool = False
     scheme: Scheme = "http"
+    unsaved_paths: tuple[str, ...] = ()
 
     @property
     def routed_names(self) -> tuple[str, ...]:
@@ -182,6 +184,7 @@ class StackContents:
     """The objects that stack files define, each sorted by name. Anything else that a service refers to is external.
 
     defaults: those that the files were read with. They enter no Engine API request and no fingerprint.
+    backup_off: the files say `backup: false`, so admission implies no policy.
     """
 
     services: tuple[StackService, ...] = ()
@@ -190,6 +193,7 @@ class StackContents:
     secrets: tuple[StackData, ...] = ()
     backup: StackPolicy | None = None
     defaults: Defaults = OLD_DEFAULTS
+    backup_off: bool = False
 
     @property
     def policies(self) -> dict[str, BackupPolicy]:

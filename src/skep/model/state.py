@@ -704,6 +704,7 @@ class Deploy:
     reruns: the jobs that it runs even if they are unchanged, because a restore has undone them.
     why_no_backup: the reason why it went ahead without the backup that was due.
     abandoned_jobs: the jobs that it leaves alone as a rollback would, because their builds were rolled back.
+    backup_stop: its backup needs a stop, for which it is held (`asked`), or to which a user has agreed (`allowed`).
     """
 
     succeeded: bool = False
@@ -732,6 +733,7 @@ class Deploy:
     reruns: tuple[str, ...] = ()
     why_no_backup: str = ""
     abandoned_jobs: tuple[str, ...] = ()
+    backup_stop: Literal["", "asked", "allowed"] = ""
 
     def may_keep(self, service: str) -> bool:
         """Whether the service's `rollback: keep` applies to this deploy."""

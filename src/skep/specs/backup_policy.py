@@ -68,6 +68,8 @@ class BackupPart(Properties):
     keep: Annotated[KeepPart, After(_keeps_some)] | None = None
     while_: While = "stopped"
     stop_deadline: Annotated[Duration, After(stop_deadline_s)] = STOP_DEADLINE_S
+    no_schedule: bool = False
+    implied_since: Annotated[float, Meta(ge=0)] = 0.0
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -75,7 +77,8 @@ class BackupPart(Properties):
 
     def spec(self) -> BackupPolicy:
         keep = Keep(*msgspec.structs.astuple(self.keep)) if self.keep else None
-        return BackupPolicy(self.to, self.schedule, self.timezone, keep, self.while_, self.stop_deadline)
+        policy = BackupPolicy(self.to, self.schedule, self.timezone, keep, self.while_, self.stop_deadline)
+        return replace(policy, no_schedule=self.no_schedule, implied_since_s=self.implied_since)
 
 
 class StackBackupPart(BackupPart):
@@ -85,6 +88,8 @@ class StackBackupPart(BackupPart):
     drill: str = ""
     every: Annotated[Duration, After(every_s)] = 0.0
     implied_keep: bool = False
+    no_drill: bool = False
+    implied: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -93,7 +98,8 @@ class StackBackupPart(BackupPart):
 
     def spec(self) -> StackPolicy:
         policy = stack_policy(BackupPart.spec(self), before_release=self.before_release, drill=self.drill)
-        return replace(policy, every_s=self.every, implied_keep=self.implied_keep)
+        policy = replace(policy, every_s=self.every, implied_keep=self.implied_keep)
+        return replace(policy, no_drill=self.no_drill, implied=self.implied)
 
 
 def stack_policy(shared: BackupPolicy, *, before_release: BeforeRelease, drill: str) -> StackPolicy:

@@ -44,6 +44,7 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
         Secrets=_sorted({data.name: _data(data, with_content) for data in contents.secrets}),
         Backup=policy_document(contents.backup) if contents.backup else None,
         Defaults=contents.defaults.name,
+        BackupOff=contents.backup_off,
     )
 
 
@@ -70,6 +71,8 @@ def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = No
         shown["Database"] = options.database
     if options.unsaved != "warn":
         shown["Unsaved"] = options.unsaved
+    if options.unsaved_paths:
+        shown["UnsavedPaths"] = ", ".join(options.unsaved_paths)
     if options.dump_of:
         shown["DumpOf"] = options.dump_of
     return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}

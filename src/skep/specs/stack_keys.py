@@ -90,7 +90,7 @@ _FIELDS = {
     "x-skep.sticky": ("Sticky",),
     "x-skep.timeout": ("Timeout",),
     "x-skep.timezone": ("Timezone",),
-    "x-skep.unsaved": ("Unsaved",),
+    "x-skep.unsaved": ("Unsaved", "UnsavedPaths"),
     "x-skep.url": ("URL",),
     "x-skep.verify": ("Verify",),
 }

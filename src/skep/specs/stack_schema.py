@@ -95,6 +95,7 @@ class OptionsPart(Properties):
     hold: bool = True
     sticky: bool = False
     scheme: Scheme = "http"
+    unsaved_paths: tuple[str, ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -149,6 +150,7 @@ class StackDocument(Properties):
     secrets: dict[str, DataPart] = msgspec.field(default_factory=dict)
     backup: StackBackupPart | None = None
     defaults: DefaultsName = ""
+    backup_off: bool = False
 
     def spec(self) -> StackSpec:
         contents = StackContents(
@@ -158,6 +160,7 @@ class StackDocument(Properties):
             secrets=tuple(part.data(name) for name, part in sorted(self.secrets.items())),
             backup=self.backup.spec() if self.backup else None,
             defaults=DEFAULTS[self.defaults],
+            backup_off=self.backup_off,
         )
         return StackSpec(
             self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image

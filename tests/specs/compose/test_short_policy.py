@@ -97,7 +97,7 @@ def test_a_volume_has_the_same_short_policy_in_each_stack() -> None:
         assert read(shared, name=name).contents.services[0].options.backups == expected
 
 
-@pytest.mark.parametrize(("value", "fault"), [("false", "or the name of a repository"), ("''", "needs `to`")])
+@pytest.mark.parametrize(("value", "fault"), [("true", "or the name of a repository"), ("''", "needs `to`")])
 def test_a_value_that_names_no_repository_is_refused(value: str, fault: str) -> None:
     [error] = errors(APP, f"x-skep: {{backup: {value}}}")
     assert fault in error

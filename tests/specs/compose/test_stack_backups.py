@@ -102,10 +102,44 @@ def test_a_fault_has_its_place(old: str, new: str, fault: str) -> None:
     assert found.startswith(f"1.yml:{fault}")
 
 
-def test_commands_and_a_bare_while_need_the_policy_of_the_stack() -> None:
-    commands, volume = errors(SHOP.replace(POLICY, ""))
-    assert commands.startswith("1.yml:9: services.db.x-skep.dump_of: needs a backup policy of the stack")
+def test_commands_and_a_bare_while_leave_the_policy_to_the_server() -> None:
+    assert read(SHOP.replace(POLICY, "")).contents.backup is None
+
+
+def test_commands_and_a_bare_while_need_the_backups_of_the_stack() -> None:
+    commands, volume = errors(SHOP.replace(POLICY, "false"))
+    assert commands.startswith("1.yml:9: services.db.x-skep.dump_of: needs backups of the stack; remove `backup: f")
     assert volume.startswith("1.yml:16: volumes.uploads.x-skep.backup: needs `to`")
+
+
+@pytest.mark.parametrize("compose", [False, True])
+def test_the_last_file_decides_whether_backups_are_off(compose: bool) -> None:
+    on, off = "x-skep: {backup: offsite}", "x-skep: {backup: false}"
+    found = [
+        read("services: {web: {image: web}}", *files, compose=compose).contents for files in ((on, off), (off, on))
+    ]
+    assert [(bool(contents.backup), contents.backup_off) for contents in found] == [(False, True), (True, False)]
+    assert from_json(to_json(StackSpec("st", found[0]))).contents.backup_off
+
+
+@pytest.mark.parametrize("more", ["", ", every: 1h"])
+def test_false_turns_a_schedule_off(more: str) -> None:
+    spec = StackSpec("st", read(SHOP.replace(POLICY, f"{{to: offsite, schedule: false, drill: False{more}}}")).contents)
+    policy = from_json(to_json(spec)).contents.backup
+    assert (policy.schedule, policy.no_schedule, policy.drill, policy.no_drill) == ("", True, "", True)
+
+
+@pytest.mark.parametrize("compose", [False, True])
+def test_unsaved_takes_a_word_or_paths(compose: bool) -> None:
+    def options(*values: str) -> tuple[str, tuple[str, ...]]:
+        files = (f"services: {{web: {{image: web, x-skep: {{unsaved: {value}}}}}}}" for value in values)
+        [web] = read("x-skep: {unsaved: block}", *files, compose=compose).contents.services
+        return web.options.unsaved, web.options.unsaved_paths
+
+    assert options("[/b/]", "[/a]") == ("block", ("/a", "/b"))
+    assert options("ignore", "[/a]") == ("block", ("/a",))
+    assert options("[/a]", "ignore") == ("ignore", ())
+    assert "must be an absolute path" in errors("services: {web: {image: web, x-skep: {unsaved: [./a]}}}")[0]
 
 
 def test_the_policy_of_an_included_file_is_not_dropped_silently() -> None:

@@ -27,7 +27,7 @@ def contents_hash(text: bytes) -> str:
     stack = json.loads(text)
     parts = [stack.get(part) for part in ("Services", "Networks", "Configs", "Secrets")]
     # These are added only if present, so that the stored hashes of other stacks stay valid.
-    parts += (stack[part] for part in ("Backup", "Defaults") if part in stack)
+    parts += (stack[part] for part in ("Backup", "Defaults", "BackupOff") if part in stack)
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()
 
 

@@ -107,6 +107,7 @@ def _contents(survey: StackSurvey, last: StackContents, services: Sequence[Stack
         secrets=tuple(_data(one) for one in own if one.kind == "secret"),
         backup=last.backup,
         defaults=last.defaults,
+        backup_off=last.backup_off,
     )
 
 

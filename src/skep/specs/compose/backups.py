@@ -4,25 +4,28 @@ The file's policy backs up the stack as a whole, and each such backup is called 
 policy outside the set. Any other volume may only set `while`.
 
 The short form `backup: NAME` stands for the usual policy. It becomes a long form here, so nothing else knows of it.
-The key `every` implies the same defaults.
+The key `every` implies the same defaults. Any other missing policy or schedule is left to the server, so that the
+request of an unchanged file stays the same: see `planner/sets/usual_policy.py`.
 """
 
 from collections.abc import Mapping
-from dataclasses import fields, replace
-from enum import Enum
-from hashlib import sha256
-from typing import get_args
+from dataclasses import asdict, fields, replace
+from enum import Enum, auto
+from typing import Literal, get_args
 
 from skep.model.backup_policy import (
     AUTO,
     KEPT_MAX,
     STOP_DEADLINE_S,
+    USUAL_KEEP,
     WITHOUT_STOP,
     BackupPolicy,
     BeforeRelease,
     Keep,
     StackPolicy,
     While,
+    usual_drill,
+    usual_schedule,
 )
 from skep.model.defaults import Defaults
 from skep.model.timetable import schedule_fault
@@ -48,11 +51,11 @@ from skep.specs.compose.yaml_tree import Node
 class _UsualSchedule(Enum):
     """A schedule of the short form, without its minute. That comes from a name, which is known only after the merge."""
 
-    NIGHTLY = "3 * * *"
-    WEEKLY = "5 * * 0"
+    NIGHTLY = auto()
+    WEEKLY = auto()
 
 
-_USUAL_KEEP = {"daily": 7, "weekly": 4}
+_USUAL_KEEP = {rule: count for rule, count in asdict(USUAL_KEEP).items() if count}
 _FREQUENT_KEEP = {"last": 16, "hourly": 24}
 """The rules that `every` adds to `keep`, unless they are written."""
 
@@ -67,11 +70,23 @@ def _short_form(node: Node, place: Place, context: Context) -> Preset:
     return Preset(place, "to", to=repository, schedule=_UsualSchedule.NIGHTLY, keep=keep)
 
 
-def _short_form_of_stack(node: Node, place: Place, context: Context) -> Preset:
-    """The shape of a stack's `backup: NAME`, which adds backups before releases, and a weekly drill."""
+def _short_form_of_stack(node: Node, place: Place, context: Context) -> Preset | Literal[False]:
+    """The shape of a stack's `backup: NAME`, which adds backups before releases and a weekly drill, and of `false`."""
+    if _is_false(text(node, place, context)):
+        return False
     backup = _short_form(node, place, context)
     _fill_in(backup, _usual_times(context.report.defaults), place)
     return backup
+
+
+def _is_false(written: str) -> bool:
+    return written.lower() == "false"
+
+
+def _schedule(node: Node, place: Place, context: Context) -> str | Literal[False]:
+    """The shape of a schedule that `false` turns off."""
+    written = text(node, place, context)
+    return False if _is_false(written) else written
 
 
 def _usual_times(defaults: Defaults) -> dict[str, object]:
@@ -105,7 +120,7 @@ _KEPT = scalar(lambda written: scalars.integer(written, 0, KEPT_MAX))
 
 _KEYS = {
     "to": text,
-    "schedule": text,
+    "schedule": _schedule,
     "timezone": scalar(schedules.zone),
     "keep": record({field.name: _KEPT for field in fields(Keep)}),
     "while": choice(*get_args(While)),
@@ -113,7 +128,7 @@ _KEYS = {
 }
 _STACK_KEYS = {
     "before_release": scalar(_before_release),
-    "drill": text,
+    "drill": _schedule,
     "every": scalar(lambda written: every_s(scalars.duration(written) / scalars.NANO)),
 }
 _SCHEDULES = ("schedule", "drill")
@@ -123,7 +138,7 @@ _MISPLACED = dict.fromkeys(_STACK_KEYS, refused("move it to the file's top-level
 BACKUP = either(_short_form, record(_KEYS | _MISPLACED))
 STACK_BACKUP = either(_short_form_of_stack, record(_KEYS | _STACK_KEYS))
 
-NO_STACK_POLICY = "a backup policy of the stack; add `x-skep: {backup: REPOSITORY}` at the top of the file"
+NO_STACK_POLICY = "backups of the stack; remove `backup: false` from the top of the file"
 
 
 def complete_schedules(namespace: Namespace) -> None:
@@ -133,34 +148,30 @@ def complete_schedules(namespace: Namespace) -> None:
     """
     volumes = namespace.project.section("volumes")
     backups = [(namespace.name(key, volumes[key]), _backup(volumes, key)) for key in volumes]
-    of_stack = namespace.project.section(EXTENSION, "backup")
+    of_stack = namespace.project.section(EXTENSION).get("backup") or Section(namespace.project.place)
     if "every" in of_stack.places:
         _fill_in(of_stack, _usual_times(namespace.report.defaults), of_stack.at("every"))
     backups.append((namespace.stack, of_stack))
     for name, backup in backups:
         for key in _SCHEDULES:
             if isinstance(usual := backup.get(key), _UsualSchedule):
-                backup[key] = f"{_minute_of(name)} {usual.value}"
+                backup[key] = usual_schedule(name) if usual is _UsualSchedule.NIGHTLY else usual_drill(name)
 
 
-def _minute_of(name: str) -> int:
-    """Spread names over an hour. This must never change: each stack's policy would then differ from its stored one."""
-    return int.from_bytes(sha256(name.encode(errors="replace")).digest()[:4], "big") % 60
-
-
-def has_stack_policy(namespace: Namespace) -> bool:
-    """Whether the files have a top-level policy, even an invalid one."""
-    return "backup" in namespace.project.section(EXTENSION).places
+def is_turned_off(namespace: Namespace) -> bool:
+    """Whether the merged files say `backup: false`."""
+    return namespace.project.section(EXTENSION).get("backup") is False
 
 
 def policy_of_stack(namespace: Namespace) -> StackPolicy | None:
     """The top-level policy of the merged files, if any."""
-    if (backup := namespace.project.section(EXTENSION).get("backup")) is None:
+    backup = namespace.project.section(EXTENSION).get("backup")
+    if not isinstance(backup, Section):
         return None
     _check_policy(backup, namespace.report)
-    drill = " ".join(backup.get("drill", "").split())
     shared = _policy(backup, namespace.report.defaults)
-    policy = stack_policy(shared, before_release=backup.get("before_release", False), drill=drill)
+    policy = stack_policy(shared, before_release=backup.get("before_release", False), drill=_times(backup, "drill"))
+    policy = replace(policy, no_drill=backup.get("drill") is False)
     if "every" not in backup:
         return policy
     rules = _FREQUENT_KEEP | backup.get("keep", _USUAL_KEEP)
@@ -193,8 +204,9 @@ def check_policies(namespace: Namespace) -> None:
     first: dict[str, str] = {}
     for key in (key for key in volumes if "backup" in volumes.section(key, EXTENSION)):
         backup = _backup(volumes, key)
-        is_member = has_stack_policy(namespace) and "to" not in backup.places
-        if is_member:
+        has_stack_policy = "backup" in namespace.project.section(EXTENSION).places
+        may_join = has_stack_policy or backup.places.keys() == {"while"}
+        if may_join and "to" not in backup.places and not is_turned_off(namespace):
             _check_member(backup, report)
         else:
             _check_policy(backup, report)
@@ -219,18 +231,23 @@ def _check_policy(backup: Section, report: Report) -> None:
     if "to" not in backup.places or backup.get("to") == "":
         report.error(backup.at("to"), "needs `to`, the name of a repository in the server's settings")
     for key in _SCHEDULES:
-        if key in backup and (message := schedule_fault(backup[key], backup.get("timezone", ""))):
+        if isinstance(backup.get(key), str) and (message := schedule_fault(backup[key], backup.get("timezone", ""))):
             report.error(backup.at(key), message)
     if "timezone" in backup and backup.places.keys().isdisjoint(_SCHEDULES):
-        report.warn(backup.at("timezone"), "ignored: the backup has no schedule")
+        report.warn(backup.at("timezone"), "ignored: it applies only to a written `schedule` or `drill`")
     keep = backup.section("keep")
     are_all_valid = len(keep) == len(keep.places)  # an invalid number has a place but no value
     if "keep" in backup and are_all_valid and not any(keep.values()):
         report.error(backup.at("keep"), KEEPS_NOTHING)
 
 
+def _times(backup: Section, key: str) -> str:
+    """The written `schedule` or `drill`, or "" if it is missing or turned off."""
+    return " ".join((backup.get(key) or "").split())
+
+
 def _policy(backup: Section, defaults: Defaults) -> BackupPolicy:
-    schedule = " ".join(backup.get("schedule", "").split())
+    schedule = _times(backup, "schedule")
     return BackupPolicy(
         backup.get("to", ""),
         schedule,
@@ -238,4 +255,5 @@ def _policy(backup: Section, defaults: Defaults) -> BackupPolicy:
         Keep(**backup["keep"]) if "keep" in backup else None,
         backup.get("while") or defaults.backup_while,
         backup.get("stop_deadline", STOP_DEADLINE_S),
+        no_schedule=backup.get("schedule") is False,
     )

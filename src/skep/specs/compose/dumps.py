@@ -10,7 +10,7 @@ from skep.model.database_servers.postgres import FORMER_DATA
 from skep.model.databases import SERVERS, Database, DataFolder, data_folder, has_former_mount, suitable_database
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
-from skep.specs.compose.backups import NO_STACK_POLICY, has_stack_policy
+from skep.specs.compose.backups import NO_STACK_POLICY, is_turned_off
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Context, Section, choice, text
@@ -51,7 +51,7 @@ def with_commands(options: ServiceOptions, service: Section, mounted: set[str], 
     given = [key for key in KEYS if key in own.places]
     if not given:
         return options
-    if not has_stack_policy(namespace):
+    if is_turned_off(namespace):
         report.error(own.at(given[0]), f"needs {NO_STACK_POLICY}")
     _check_commands(own, report)
     _check_variables(own, service.section("environment"), report)

@@ -1,5 +1,6 @@
 """The key `x-skep`, which holds skep's own settings. Docker ignores it."""
 
+import posixpath
 from typing import get_args
 
 from skep.model.json import JsonObject
@@ -7,7 +8,7 @@ from skep.model.stack import LeftField, Overlap, ServiceOptions, Unsaved
 from skep.specs.compose import backups, domains, dumps, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
-from skep.specs.compose.shapes import EXTENSION, Section, choice, list_of, record, scalar, text
+from skep.specs.compose.shapes import EXTENSION, Section, choice, either, list_of, record, scalar, text
 from skep.specs.compose.swarm_defaults import OWN_START_PERIOD
 
 
@@ -15,6 +16,12 @@ def _labels(word: str) -> str:
     if word != "labels":
         raise ValueError("must be labels; a schedule belongs in the x-skep of a service")
     return word
+
+
+def _container_path(written: str) -> str:
+    if not written.startswith("/"):
+        raise ValueError("must be an absolute path in the container, such as the target of a mount")
+    return posixpath.normpath(written)
 
 
 ON_FILE = {
@@ -37,7 +44,7 @@ ON_SERVICE = {
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
-            "unsaved": choice(*get_args(Unsaved)),
+            "unsaved": either(choice(*get_args(Unsaved)), list_of(scalar(_container_path))),
             **domains.KEYS,
             **urls.KEYS,
             **dumps.KEYS,
@@ -54,6 +61,8 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
     volumes = namespace.project.section("volumes")
     mounted = {one.get("source", "") for one in service.get("volumes", ()) if one["type"] in ("volume", "")}
     disposable = (key for key in mounted if volumes.section(key, EXTENSION).get("disposable"))
+    unsaved = own.get("unsaved")
+    unsaved_word, unsaved_paths = (None, unsaved) if isinstance(unsaved, list) else (unsaved, [])
     options = ServiceOptions(
         leave=tuple(sorted(set(filter(None, own.get("leave", ()))))),
         rollback=own.get("rollback") or "restore",
@@ -62,7 +71,8 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
         whiles=backups.whiles(mounted, namespace),
         compose=namespace.report.has_compose_key,
         own_start_period=OWN_START_PERIOD in service,
-        unsaved=own.get("unsaved") or namespace.project.section(EXTENSION).get("unsaved") or "warn",
+        unsaved=unsaved_word or namespace.project.section(EXTENSION).get("unsaved") or "warn",
+        unsaved_paths=tuple(sorted(set(filter(None, unsaved_paths)))),
     )
     options = dumps.with_commands(options, service, mounted, namespace)
     options = dumps.with_database(options, service, body, namespace)

@@ -90,7 +90,7 @@ class ComposeMerger:
             return self._section(new, written, path)
         if isinstance(old, Section) and isinstance(new, Section):
             return self._section(old, new, path)
-        if isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST):
+        if isinstance(old, list) and isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST):
             identity = _COMPOSE_IDENTITY.get(path, repr)
             return list({identity(item): item for item in old + new}.values())
         return new

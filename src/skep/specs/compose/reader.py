@@ -202,6 +202,7 @@ def _contents(namespace: Namespace, sources: Files) -> StackContents:
         objects.data_objects("secrets", namespace, sources),
         backups.policy_of_stack(namespace),
         report.defaults,
+        backups.is_turned_off(namespace),
     )
 
 
