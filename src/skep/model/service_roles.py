@@ -11,6 +11,11 @@ def is_routed(body: JsonObject, options: ServiceOptions) -> bool:
     return bool(options.domains) or value_at(body, "Labels", ENABLE_LABEL) == "true"
 
 
+def may_complete(body: JsonObject) -> bool:
+    """Whether a task that exits with code 0 stays stopped."""
+    return is_job(body) or value_at(body, "TaskTemplate", "RestartPolicy", "Condition") in ("none", "on-failure")
+
+
 def is_one_shot(body: JsonObject, options: ServiceOptions) -> bool:
     """Whether a deploy runs the service once, even if none waits for it. Some files give a server `restart: "no"`."""
     if options.schedule or value_at(body, "Mode", "Replicated", "Replicas") == 0:

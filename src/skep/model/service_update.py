@@ -68,7 +68,7 @@ def safe_update(
     changes_placement = _differ(live.spec, spec, "TaskTemplate", "Placement")
     replaces = is_job or replaces_tasks(live.spec, spec)
     touches_tasks = replaces or changes_placement or _differ(live.spec, spec, "Mode")
-    if not may_rerun and touches_tasks and (is_job or has_completed(live, tasks)):
+    if not may_rerun and touches_tasks and (is_job or has_ended(live, tasks)):
         return None
     labels = {name: value for name, value in object_at(spec, "Labels").items() if name not in LOGIN_LABELS}
     labels |= {name: live.labels[name] for name in LOGIN_LABELS if name in live.labels}
@@ -118,6 +118,12 @@ def has_completed(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether all replicas have exited with code 0, and stay stopped."""
     last = last_tasks(service, tasks) if may_complete(service) else ()
     return bool(last) and all(task.state == "complete" for task in last)
+
+
+def has_ended(service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether all replicas have completed, failed or been stopped, and Swarm starts none again."""
+    last = last_tasks(service, tasks) if may_complete(service) else ()
+    return bool(last) and all(task.state == "complete" or task.desired_state == "shutdown" for task in last)
 
 
 def may_complete(service: Service) -> bool:

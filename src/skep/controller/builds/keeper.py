@@ -7,14 +7,16 @@ from dataclasses import replace
 
 from skep.controller.builds.builds import Builds
 from skep.controller.builds.loader import BuildLoader
+from skep.controller.repository import stack_jobs
 from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.stack_builds import builds_of
+from skep.controller.repository.stack_history import current_deploy
 from skep.controller.workloads.swarm.status import has_restart_limit
 from skep.model.builds import readable
 from skep.model.errors import ConflictError, RefusedError
 from skep.model.json import number_at, object_at
 from skep.model.overview import ProblemView
-from skep.model.spec import Key, WorkloadSpec
+from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner import builds as decisions
 from skep.planner.builds import Spread
 from skep.planner.render.service_spec import image_of
@@ -136,6 +138,8 @@ class BuildKeeper:
         is_lacking = spread.for_tasks(spec.image).lacking(spec.image) or not spread.holders(spec.image)
         if is_early or is_lacking or document.paused or must_not_run(document):
             return
+        if await self._is_given_up(document, spec):
+            return
         manager = await self._parts.clusters.manager(spread.cluster)
         for service in await manager.services({"name": [spec.name]}):
             if service.name != spec.name or image_of(service.spec) != spec.image:
@@ -152,3 +156,10 @@ class BuildKeeper:
                 self._retried_s[spec.key] = now_s
                 text = f"replacing its tasks, because a node had lacked {readable(spec.image)}"
                 await self._parts.event_log.announce(str(spec.key), "Retried", text)
+
+    async def _is_given_up(self, document: SpecDocument, spec: WorkloadSpec) -> bool:
+        """Whether the workload is a stack's job whose release has failed, or was rolled back."""
+        stack = await self._parts.catalog.get(Key(Kind.STACK, spec.stack.stack)) if spec.stack else None
+        if stack is None or spec.stack is None or not stack_jobs.is_job(spec.stack.service, spec.stack, stack.history):
+            return False
+        return current_deploy(stack).failed or stack_jobs.is_left_behind(stack, document)

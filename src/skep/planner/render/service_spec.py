@@ -113,9 +113,10 @@ RENEWED = "a newer login for the image's registry"
 STALE_CANARY = "the canary of an earlier release is no longer needed"
 HANDOVER = "its next container must wait for the old one to end"
 RACED = "Docker failed to start a container by chance"
+SHELVED = "the stack was rolled back before this job had completed, so only a deploy runs it"
 STARTED = "started after a stop"
 RESTARTED = "restarted by a user"
-LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY, HANDOVER, RACED})
+LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY, HANDOVER, RACED, SHELVED})
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 
 

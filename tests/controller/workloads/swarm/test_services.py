@@ -241,6 +241,16 @@ def test_w47_an_update_that_a_swarm_stopped_for_a_node_that_went_is_told_again_a
     assert found.rolled_back is (state != "updating" and not interrupted)
 
 
+@pytest.mark.parametrize(
+    ("error", "interrupted"), [("task: non-zero exit (1)", False), ("task: non-zero exit (255)", True)]
+)
+def test_a_later_drain_resumes_no_release_that_crashed_by_itself(error: str, interrupted: bool) -> None:
+    told = replace(SERVICE, update_state="paused", update_message=PAUSED)
+    culprit = replace(CULPRIT, state="failed", error=error)
+    found = member(told, [*tasks("new", "old"), culprit], WEB, [replace(NODE, availability="drain")])
+    assert found.drift == ((INTERRUPTED,) if interrupted else (FAILED,))
+
+
 TWICE = [*tasks("new", "new"), replace(LAST, id="t9", slot=2, state="running", desired_state="running")]
 OLD_BESIDE = [*TWICE[:2], replace(TWICE[2], template="old")]
 

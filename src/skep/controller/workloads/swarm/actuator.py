@@ -24,7 +24,7 @@ from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
-from skep.model.engine import Service, Task
+from skep.model.engine import Service, Task, is_job
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -48,7 +48,7 @@ from skep.model.service_drain import (
     with_nodes_excluded,
 )
 from skep.model.service_stop import is_stopped, with_stop, without_bar, without_stop
-from skep.model.service_update import LOGIN_LABEL, Login, has_completed, replaces_tasks, wants_renewal
+from skep.model.service_update import LOGIN_LABEL, Login, has_completed, has_ended, replaces_tasks, wants_renewal
 from skep.model.spec import Key
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
@@ -222,7 +222,8 @@ class ServiceActuator:
         if is_stopped(live.spec):
             return STARTED
         workload = self.workload
-        is_due = workload.awaits_restart(live) and (workload.is_server or not has_completed(live, tasks))
+        is_over = has_ended(live, tasks) if workload.is_job else has_completed(live, tasks)
+        is_due = workload.awaits_restart(live) and (workload.is_server or not is_over)
         return RESTARTED if is_due or workload.awaits_rerun(live) else ""
 
     async def _as_stopped(self, engine: Engine, member: Member) -> Member:
@@ -234,7 +235,8 @@ class ServiceActuator:
         return service_stops.as_stopped(member, left, nodes, is_due=self._needs_stop(live, tasks))
 
     def _needs_stop(self, live: Service, tasks: Sequence[Task]) -> bool:
-        return service_stops.needs_stop(live, tasks, has_completed=bool(self.workload.completed_of))
+        workload = self.workload
+        return service_stops.needs_stop(live, tasks, has_completed=bool(workload.completed_of), is_job=workload.is_job)
 
     def _vanished(self, desired: Desired) -> Observed:
         """The observation without a service. The fingerprint is empty while a secret, config or network is missing."""
@@ -258,6 +260,8 @@ class ServiceActuator:
         elif workload.completed_of == fingerprint or (0 < member.wanted <= member.completed and not member.running):
             repairs = workload.is_asked_anew
             observed = service_completions.unrepaired(member, found, self.tasks, spec.count, repairs=repairs)
+        elif workload.is_spent and RACED not in member.drift:
+            observed = service_completions.without_repairs(member, repairs=workload.is_asked_anew)
         if observed.drifted or workload.returning_drift is None:
             return observed
         now_s = self._clock.monotonic_s()
@@ -329,7 +333,7 @@ class ServiceActuator:
         found, tasks = await self._with_tasks(engine, found, desired)
         needs_nodes = service_status.needs_nodes(workload.spec, found, tasks)
         nodes = await service_pages.nodes_of(engine, found) if needs_nodes else ()
-        interrupted = service_status.is_interrupted(found, tasks, nodes)
+        interrupted = not workload.is_job and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = not interrupted and await self._needs_undo(engine, found, tasks)
         self.tasks = tuple(tasks)
         self.template = found.template
@@ -817,7 +821,8 @@ class ServiceActuator:
         login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)
         spec = left_fields.unscheduled(spec, found.spec, workload.rendered[FORMAT])
         is_unfinished = workload.spec.restart.policy != "none" and any(task.interrupted for task in self.tasks)
-        may_rerun = is_unfinished or not is_repair
+        is_server = not (workload.is_job or is_job(found.spec) or has_completed(found, tasks))
+        may_rerun = is_server or is_unfinished or not is_repair
         if workload.request_holds and workload.spec.stack:
             options = workload.spec.stack.options
             await workload.request_holds.before_update(workload.cluster, found, tasks, spec, options)
@@ -831,7 +836,7 @@ class ServiceActuator:
             await self._create(with_nodes_allowed(spec, excluded_nodes(spec)), advance)
             return
         except RejectedError as error:
-            if workload.spec.restart.once or not handover.is_waiting(found):
+            if workload.is_job or not handover.is_waiting(found):
                 raise
             await handover.give_up(engine, found, HiddenValues.of(workload.spec).removed_from(str(error)))
             return

@@ -195,6 +195,7 @@ class ServiceBackend:
             restarted=asked.restarted,
             settled=record.settled,
             applied=record.ledger.applied,
+            is_job=spec.restart.once or (spec.restart.is_one_shot and not service_spec.serves(spec)),
             request_holds=self._request_holds,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare

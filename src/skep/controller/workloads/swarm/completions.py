@@ -1,4 +1,4 @@
-"""Keeps repairs away from a service whose replicas have all completed, because they would run it again.
+"""Keeps repairs away from a job, and from a service whose replicas have all completed: they would run it again.
 
 The ledger remembers the completion, so it outlives the tasks, their node and the service itself.
 """
@@ -50,14 +50,25 @@ def removed(member: Member, count: int) -> Observed:
     return Observed((_completed(member, count),), drifted=(UNREPAIRED, notice))
 
 
+def removed_unfinished(member: Member, count: int) -> Observed:
+    """Stand in for a job that another tool has removed before it had completed, so that it is not created again."""
+    detail = "the job was removed outside skep before it had completed"
+    return Observed((replace(member, health=Health.UNHEALTHY, wanted=count, failed=count, detail=detail),))
+
+
 def unrepaired(member: Member, service: Service, tasks: Sequence[Task], count: int, *, repairs: bool) -> Observed:
     """The observation of a service that has completed with its current spec. With `repairs`, its drift stays due."""
     if all(task.state in ("complete", "orphaned") for task in last_tasks(service, tasks)):
         member = _completed(member, max(count, member.wanted))
+    return without_repairs(member, repairs=repairs)
+
+
+def without_repairs(member: Member, *, repairs: bool) -> Observed:
+    """The observation of a service that must not get new tasks. With `repairs`, its drift stays due."""
     if repairs or all(path.startswith(_BESIDE_TASKS) for path in member.drift):
         return Observed((member,))
     fields = ", ".join(spec_fields(path for path in member.drift if path not in LEFT_SO))
-    notice = f"{fields} changed outside skep. A repair would run the completed service again, so it waits for a release"
+    notice = f"{fields} changed outside skep. A repair would run the job again, so it waits for a release"
     return Observed((replace(member, drift=()),), drifted=(UNREPAIRED, notice) if fields else None)
 
 

@@ -13,6 +13,7 @@ from itertools import takewhile
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop import cohorts
+from skep.controller.repository import stack_jobs
 from skep.controller.repository.image_digests import (
     FindAlias,
     answer_of,
@@ -24,7 +25,7 @@ from skep.controller.repository.image_digests import (
 )
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of
-from skep.controller.workloads.swarm import completions
+from skep.controller.workloads.swarm import completions, shelved_jobs
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, revives, service_named
@@ -60,6 +61,7 @@ from skep.planner.render.service_spec import (
     MONITOR_S,
     MOVED,
     RENEWED,
+    SHELVED,
     UID_LABEL,
     WORKLOAD_LABEL,
     image_of,
@@ -189,6 +191,8 @@ class ServiceDeploy:
     was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
     goes_back: the stack returns the service to an earlier spec.
     limits_start: skep fails the deploy for a health check, instead of leaving that to Docker's retries.
+    has_failed: this generation has failed the stack's deploy, or has exited with an error after it.
+    is_shelved: it is an unfinished job of a release that was rolled back. See `shelved_jobs.py`.
     """
 
     spec: JsonObject = field(repr=False)
@@ -204,6 +208,8 @@ class ServiceDeploy:
     was_seen: bool = False
     goes_back: bool = False
     limits_start: bool = False
+    has_failed: bool = False
+    is_shelved: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,6 +256,7 @@ class StackServices:
             client_login_hash=self._hash(client_login),
             goes_back=_goes_back(document),
             limits_start=_limits_start(spec, stack),
+            has_failed=current_deploy(document).failed,
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
         if stack and not (deploy.yielded or deploy.orphaned or document.removed):
@@ -263,15 +270,19 @@ class StackServices:
             hold = ORPHAN_REMOVED if deploy.orphaned else hold
         elif deploy.orphaned:
             record = replace(record, removed_in=0)
-        workload = replace(workload, is_awaited=_is_awaited(spec, stack))
+        workload = _with_role(workload, document, stack)
         workload = replace(
             workload.as_server() if _is_server(workload, stack) else workload,
             rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
             login=self._hash(await self.mark_of_login(image.reference)),
             released=released_fields(document, record, spec),
         )
+        if stack and _is_unfinished(workload, deploy) and stack_jobs.is_left_behind(stack, document):
+            deploy = replace(deploy, is_shelved=True)
+            hold = hold or ("" if deploy.delivered or deploy.settled else SHELVED)
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
-        desired = replace(desired, awaited=workload.is_awaited and spec.restart.may_complete and _is_deploying(stack))
+        is_awaited_now = workload.is_awaited and spec.restart.may_complete and _is_deploying(stack)
+        desired = replace(desired, awaited=is_awaited_now or deploy.is_shelved)
         actuator = StackServiceActuator(
             workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
         )
@@ -315,9 +326,22 @@ def _limits_start(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
     return has_defaults and spec.health_check.start_period_s == START_PERIOD_S and not options.own_start_period
 
 
-def _is_awaited(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
-    """Whether the stack has a service that waits for this one to complete."""
-    return stack is not None and not stack.fault and origin_of(spec).service in stack_of(stack.spec).contents.awaited
+def _with_role(workload: ServiceWorkload, document: SpecDocument, stack: SpecDocument | None) -> ServiceWorkload:
+    """Say whether the service is a job, whether another one waits for it, and whether its deploy is over."""
+    origin = origin_of(workload.spec)
+    is_job = stack_jobs.is_job(origin.service, origin, stack.history if stack else ())
+    return replace(
+        workload,
+        is_awaited=stack is not None and not stack.fault and origin.service in stack_of(stack.spec).contents.awaited,
+        is_job=is_job,
+        is_spent=is_job and not (stack and stack_jobs.is_deploying(stack, document)),
+    )
+
+
+def _is_unfinished(workload: ServiceWorkload, deploy: ServiceDeploy) -> bool:
+    """Whether the service is a job that Swarm may still start. Without a restart policy, it starts only once."""
+    has_had_its_run = deploy.settled and workload.spec.restart.policy == "none"
+    return workload.is_spent and not (workload.completed_of or has_had_its_run)
 
 
 def _is_deploying(stack: SpecDocument | None) -> bool:
@@ -428,13 +452,14 @@ class StackServiceActuator(ServiceActuator):
         counts = service_status.counted(
             spec, found, tasks, nodes, self._clock.wall_s(), is_server=self.workload.is_server
         )
+        counts = service_status.left_down(counts) if self.workload.is_spent else counts
         changed = self._differences(found, desired.fingerprint)
         member = self._counted_member(found, counts, desired.fingerprint)
         if self._is_deployed_elsewhere(found, changed):
             return Observed((member,), deployed_elsewhere=self._notice("deployed", changed))
         if is_job(found.spec) and not changed:
             return Observed((member,))
-        interrupted = service_status.is_interrupted(found, tasks, nodes)
+        interrupted = not self.workload.is_job and service_status.is_interrupted(found, tasks, nodes)
         # A rollback to the desired spec has undone another tool's update, not this release.
         is_restored = found.update_state in ("rollback_started", "rollback_completed") and not changed
         is_restored = is_restored and not self._request(found, tasks)
@@ -455,6 +480,30 @@ class StackServiceActuator(ServiceActuator):
         member = await self._failing_checks.with_last_output(self.workload, engine, tasks, member)
         pull = slow_pull(tasks, self._clock.wall_s())
         return Observed((member,), failing_check=check.text, has_check_failed=check.is_final, slow_pull=pull)
+
+    async def observe(self, desired: Desired) -> Observed:
+        observed = await super().observe(desired)
+        if not (self._deploy.is_shelved and self._live and observed.members) or observed.deployed_elsewhere:
+            return observed
+        if desired.stopped or desired.removed:
+            return observed
+        return replace(observed, members=(shelved_jobs.member_of(observed.members[0], *self._live),))
+
+    def _request(self, live: Service, tasks: Sequence[Task]) -> str:
+        return "" if self._deploy.is_shelved else super()._request(live, tasks)
+
+    def _needs_stop(self, live: Service, tasks: Sequence[Task]) -> bool:
+        return not (self._deploy.is_shelved and is_stopped(live.spec)) and super()._needs_stop(live, tasks)
+
+    def _vanished(self, desired: Desired) -> Observed:
+        observed = super()._vanished(desired)
+        workload = self.workload
+        deploy = self._deploy
+        is_unfinished = deploy.delivered and (deploy.has_failed or not deploy.settled)
+        if observed.members or deploy.orphaned or not (workload.is_spent and is_unfinished):
+            return observed
+        member = Member(workload.spec.name, SLOT, desired.fingerprint, source=workload.cluster)
+        return completions.removed_unfinished(member, workload.spec.count or 1)
 
     async def _failing_check(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> FailingCheck:
         """The check that holds up the service. Only this release's task is judged, and by the leader's own clock."""
@@ -560,6 +609,11 @@ class StackServiceActuator(ServiceActuator):
         await self._apply(desired.fingerprint, advance)
 
     async def _update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        if SHELVED in member.drift:
+            _, engine = self._ready()
+            await advance(Phase.BEGUN)
+            await self._on_newest(engine, partial(shelved_jobs.bar, engine))
+            return
         is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
         await self._apply(desired.fingerprint, advance, is_retry or revives(desired, member), entry.reason)
 

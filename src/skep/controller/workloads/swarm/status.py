@@ -308,6 +308,15 @@ def counted(
     )
 
 
+def left_down(counts: TaskCounts) -> TaskCounts:
+    """The counts of a job that skep does not start again, whose stranded replicas have therefore failed."""
+    if not counts.stranded:
+        return counts
+    failed = max(1, counts.wanted - counts.running - counts.completed)
+    trouble = counts.trouble if counts.trouble.text else Trouble(None, "a drain or a restart of Docker stopped it")
+    return replace(counts, stranded=False, failed=failed, trouble=trouble)
+
+
 def _release_trouble(
     spec: WorkloadSpec,
     service: Service,
@@ -343,9 +352,14 @@ def update_state(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) ->
 
 
 def is_interrupted(service: Service, tasks: Sequence[Task], nodes: Sequence[Node]) -> bool:
-    """Whether the update failed only because a node was drained, down or removed. Swarm blames the template."""
+    """Whether the update failed only because a node was drained, down or removed. Swarm blames the template.
+
+    A task that has exited by itself has failed the update, whatever became of its node afterwards.
+    """
     culprit = _culprit(service, tasks) if service.update_state in UNDONE else None
-    return culprit is not None and bool(culprit.node_id) and culprit.node_id not in {n.id for n in nodes if is_open(n)}
+    if culprit is None or (culprit.state in ("complete", "failed") and not is_node_fault(culprit.error)):
+        return False
+    return bool(culprit.node_id) and culprit.node_id not in {n.id for n in nodes if is_open(n)}
 
 
 def is_miscounted(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:

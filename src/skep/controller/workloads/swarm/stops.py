@@ -6,7 +6,7 @@ from dataclasses import replace
 from skep.controller.workloads.swarm.status import FAILED
 from skep.model.engine import ENDED_STATES, WANTED_STATES, Node, Service, Task
 from skep.model.service_stop import is_barred, is_stopped, wants_tasks
-from skep.model.service_update import last_tasks, may_complete
+from skep.model.service_update import has_ended, last_tasks, may_complete
 from skep.model.state import Health, Life, Member
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.left_fields import is_scheduled
@@ -25,10 +25,11 @@ def unended(service: Service, tasks: Sequence[Task]) -> list[Task]:
     ]
 
 
-def needs_stop(service: Service, tasks: Sequence[Task], *, has_completed: bool) -> bool:
+def needs_stop(service: Service, tasks: Sequence[Task], *, has_completed: bool, is_job: bool = False) -> bool:
     """Whether to send the stop. A job that has ended gets none, because its start would run it again.
 
-    `has_completed`: the ledger says so. It outlives the tasks.
+    `has_completed`: the ledger says so. It outlives the tasks. With `is_job`, a task that a drain has stopped has
+    ended too.
     """
     if is_stopped(service.spec) or is_scheduled(service.spec):
         return wants_tasks(service.spec)
@@ -36,7 +37,8 @@ def needs_stop(service: Service, tasks: Sequence[Task], *, has_completed: bool) 
     exits = [
         task.state == "complete" or (task.state in FAILED and task.desired_state not in WANTED_STATES) for task in last
     ]
-    return not (has_completed or (exits and all(exits))) or bool(unended(service, tasks))
+    is_over = (exits and all(exits)) or (is_job and has_ended(service, tasks))
+    return not (has_completed or is_over) or bool(unended(service, tasks))
 
 
 def as_stopped(member: Member, left: Sequence[Task], nodes: Sequence[Node], *, is_due: bool) -> Member:

@@ -45,6 +45,8 @@ class ServiceWorkload:
     is_server: a replica that exits with code 0 has failed, although Swarm leaves it down.
     applied: the fingerprint that was last sent to the service.
     is_awaited: another service of its stack waits for it to complete.
+    is_job: it is a one-shot job, such as a migration.
+    is_spent: it is a stack's job whose deploy is over. No repair may start it, even if it has failed.
     """
 
     spec: WorkloadSpec
@@ -75,6 +77,8 @@ class ServiceWorkload:
     engine_restarts: EngineRestarts | None = None
     applied: str = ""
     is_awaited: bool = False
+    is_job: bool = False
+    is_spent: bool = False
     request_holds: RequestHolds | None = None
 
     def has_sent(self, fingerprint: str) -> bool:

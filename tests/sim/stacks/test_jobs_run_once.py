@@ -1,0 +1,144 @@
+"""Only a deploy or a retry runs a stack's one-shot job: no rollback, drain, reboot or repair does."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from skep.model.images import unaliased
+from skep.model.views import Caller
+from tests.fakes.swarm import SimNode
+from tests.sim.stack_files import SHOP
+from tests.sim.stack_project import Project, simulated
+
+AWAITED = {"migrate": {"condition": "service_completed_successfully"}}
+KEEP = {"x-skep": {"rollback": "keep"}}
+
+
+class Migration:
+    """The job `migrate`, which `web` awaits. `runs` has the image of each task that has started."""
+
+    def __init__(self, project: Project, **keys: Any) -> None:
+        self.project = project
+        self.services = project.swarm.services
+        self.file = project.file["services"]["migrate"] = {"image": "web:1", "command": ["exit 0"], **keys}
+        project.web["depends_on"] = AWAITED
+        self._started: dict[str, str] = {}
+
+    async def runs(self, wait_s: int = 150) -> list[str]:
+        for _ in range(wait_s):
+            await self.project.sim.clock.sleep(1)
+            live = self.services.find("shop_migrate")
+            started = (task for task in (live.tasks if live else ()) if task.started_s is not None)
+            self._started |= {task.id: unaliased(task.image) for task in started}
+        return list(self._started.values())
+
+    async def release(self, image: str, command: str = "exit 0") -> list[str]:
+        self.file |= {"image": image, "command": [command]}
+        self.project.web["image"] = image
+        await self.project.send()
+        return await self.runs()
+
+    async def roll_back(self) -> list[str]:
+        await self.project.core.commands.rollback(SHOP, None, Caller("ann"))
+        return await self.runs()
+
+    @property
+    def node(self) -> SimNode:
+        return self.project.swarm.nodes[self.services.named("shop_migrate").tasks[-1].node_id]
+
+    def update(self, **container: Any) -> None:
+        live = self.services.named("shop_migrate")
+        template = live.spec["TaskTemplate"]
+        changed = template | {"ContainerSpec": template["ContainerSpec"] | container}
+        self.services.update(live.name, live.version, live.spec | {"TaskTemplate": changed})
+
+
+async def drain(job: Migration) -> None:
+    job.node.availability = "drain"
+    job.services.reconcile()
+
+
+async def lose_node(job: Migration) -> None:
+    job.node.state = "down"
+    job.services.reconcile()
+
+
+async def remove_service(job: Migration) -> None:
+    job.services.remove("shop_migrate")
+    await job.project.restart()
+
+
+async def stop_and_start(job: Migration) -> None:
+    await job.project.core.lifecycle.carry_out("stop", SHOP, (), Caller("ann"))
+    await job.runs(60)
+    await job.project.core.lifecycle.carry_out("start", SHOP, (), Caller("ann"))
+
+
+@pytest.mark.parametrize("is_rolled_back", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("event", [drain, lose_node, remove_service, stop_and_start])
+def test_a_failed_job_waits_for_a_deploy(event: Callable[[Migration], Awaitable[None]], is_rolled_back: bool) -> None:
+    async def body(project: Project) -> None:
+        job = Migration(project, **KEEP)
+        await job.release("web:1")
+        await job.release("web:2", "exit 1")
+        if is_rolled_back:
+            await job.roll_back()
+        await event(job)
+        assert await job.runs() == ["web:1", "web:2"]
+        assert await job.release("web:2", "exit 1") == ["web:1", "web:2", "web:2"]
+
+    simulated(body)()
+
+
+@simulated
+async def test_a_job_that_a_drain_has_stopped_waits_for_a_retry(project: Project) -> None:
+    job = Migration(project)
+    await job.release("web:1")
+    job.file |= {"image": "web:2", "command": ["work"]}
+    await project.send()
+    await job.runs(4)
+    await drain(job)
+    await job.runs()
+    await stop_and_start(job)
+    assert await job.runs() == ["web:1", "web:2"]
+    await project.core.commands.retry(SHOP, Caller("ann"))
+    assert await job.runs() == ["web:1", "web:2", "web:2"]
+
+
+@simulated
+async def test_no_repair_of_drift_runs_a_failed_job(project: Project) -> None:
+    job = Migration(project)
+    await job.release("web:1", "exit 1")
+    job.update(User="ann")
+    assert await job.runs() == ["web:1", "web:1"]  # the other tool's own run
+    [view] = [view for view in await project.sim.views() if view.name == "shop_migrate"]
+    assert any(one.message.startswith("User changed outside skep") for one in view.conditions)
+
+
+@simulated
+async def test_a_rollback_ends_the_attempts_of_a_restart_policy(project: Project) -> None:
+    job = Migration(project, restart="on-failure", **KEEP)
+    await job.release("web:1")
+    await job.release("web:2", "exit 1")
+    attempts = await job.roll_back()
+    version = job.services.named("shop_migrate").version
+    await stop_and_start(job)
+    assert (await job.runs(), job.services.named("shop_migrate").version) == (attempts, version)
+    assert await job.release("web:2") == [*attempts, "web:2"]
+    await project.settle()
+
+
+@simulated
+async def test_a_job_that_found_no_node_does_not_start_after_the_rollback(project: Project) -> None:
+    job = Migration(project, deploy={"placement": {"constraints": ["node.role==worker"]}}, **KEEP)
+    await job.release("web:1")
+    worker = job.node
+    await drain(job)
+    await job.release("web:2")
+    await job.roll_back()
+    worker.availability = "active"
+    job.services.reconcile()
+    assert await job.runs() == ["web:1"]
+    assert await job.release("web:2") == ["web:1", "web:2"]
+    await project.settle()
