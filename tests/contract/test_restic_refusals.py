@@ -1,4 +1,4 @@
-"""Damage and refusals, as a real restic reports them. Its S3 server is on loopback."""
+"""Damage and refusals, as a real restic reports them. Its servers are on loopback."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ from skep.model.restic import Cause, Check, Done, ListSnapshots, Order, Outcome,
 from skep.model.runs import RunState, Verdict
 from skep.planner.backups import restic_output
 from tests.e2e.waiting import WITHIN_S
-from tests.engines.restic import PASSWORD, programs, read
+from tests.engines.restic import PASSWORD, loopback_rest_server, programs, read
 from tests.engines.s3 import CAP_EXCEEDED, KEY_ID, SECRET_KEY, faulty_server
 
 pytestmark = pytest.mark.slow
@@ -44,10 +44,10 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield url
 
 
-def outcome_of(job: str, url: str, folder: Path) -> Outcome:
+def outcome_of(job: str, url: str, folder: Path, protocol: str = "s3") -> Outcome:
     action, arguments = JOBS[job]
     order = Order("job", "prod", "A", "offsite", action)
-    repository = Repository("offsite", f"s3:{url}")
+    repository = Repository("offsite", f"{protocol}:{url}")
     command = [programs() / "restic", "--json", "--no-cache", "--no-lock", f"--repo={repository.url}", *arguments]
     done = subprocess.run(command, env=ENV, cwd=folder, capture_output=True, check=False, timeout=WITHIN_S)
     log = [LogLine(0, True, text) for text in done.stderr.decode().splitlines()]
@@ -89,6 +89,10 @@ def test_a_refusal_is_no_damage_and_has_its_reason(server: str, tmp_path: Path, 
         ("check", "missing-data.capped-data"),
         ("check", "truncated-data.capped-data"),
         ("check", "flipped-trees.unlisted-data"),
+        ("check", "truncated-trees"),
+        ("read", "truncated-data"),
+        ("read", "truncated-trees"),
+        ("restore", "truncated-data"),
         ("read", "missing-data"),
         ("restore", "missing-data"),
         ("restore", "flipped-data"),
@@ -96,3 +100,15 @@ def test_a_refusal_is_no_damage_and_has_its_reason(server: str, tmp_path: Path, 
 )
 def test_a_missing_or_corrupt_file_is_damage(server: str, tmp_path: Path, job: str, faults: str) -> None:
     assert outcome_of(job, f"{server}/{faults}", tmp_path).cause is Cause.DAMAGED
+
+
+@pytest.mark.parametrize("job", ["read", "restore"])
+@pytest.mark.parametrize("kept_bytes", [0, 50])
+def test_a_truncated_pack_on_a_rest_server_is_damage(tmp_path: Path, job: str, kept_bytes: int) -> None:
+    (tmp_path / "upload").write_bytes(os.urandom(9_000_000))  # several blobs, so that some begin beyond the cut
+    repository = tmp_path / "repository"
+    read(repository, "init")
+    read(repository, "backup", str(tmp_path / "upload"))
+    os.truncate(max(repository.glob("data/*/*"), key=lambda pack: pack.stat().st_size), kept_bytes)
+    with loopback_rest_server(repository) as url:
+        assert outcome_of(job, url, tmp_path, "rest").cause is Cause.DAMAGED

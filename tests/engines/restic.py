@@ -12,6 +12,8 @@ from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, libraries, resti
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines import debian
 from tests.engines.host import NAME_SERVER, HostEngine
+from tests.engines.ports import reserved_port
+from tests.engines.s3 import listens
 
 RCLONE_IMAGE = "skep/rclone:1"
 PASSWORD = "Zq7Xpassword"
@@ -83,6 +85,20 @@ def rest_server(engine: HostEngine, folder: Path, *options: str, port: int = 800
     folder.mkdir(parents=True, exist_ok=True)
     with rclone_serve(engine, port, "restic", "--cache-objects=false", *options, str(folder)) as pid:
         yield RestServer(f"rest:http://{NAME_SERVER}:{port}", folder, pid)
+
+
+@contextmanager
+def loopback_rest_server(repository: Path) -> Iterator[str]:
+    """restic's own server with one repository. Yields its URL."""
+    name = "restic-rest-server"
+    with reserved_port() as port:
+        serve = [debian.programs(name) / name, "--no-auth", f"--path={repository}", f"--listen=127.0.0.1:{port}"]
+        with subprocess.Popen(serve) as process:
+            try:
+                eventually(lambda: listens(port), True)
+                yield f"http://127.0.0.1:{port}"
+            finally:
+                process.kill()
 
 
 @contextmanager

@@ -45,13 +45,13 @@ def s3_server(folder: Path, *options: str) -> Iterator[str]:
         serve = ("serve", "s3", f"--auth-key={KEY_ID},{SECRET_KEY}", f"--addr=127.0.0.1:{port}", *options)
         with subprocess.Popen([conda.program("rclone"), "--config=", "--quiet", *serve, folder]) as process:
             try:
-                eventually(lambda: _listens(port), True)
+                eventually(lambda: listens(port), True)
                 yield f"http://127.0.0.1:{port}"
             finally:
                 process.kill()
 
 
-def _listens(port: int) -> bool:
+def listens(port: int) -> bool:
     with socket.socket() as client:
         return client.connect_ex(("127.0.0.1", port)) == 0
 
@@ -144,6 +144,9 @@ class _FaultyReader(BaseHTTPRequestHandler):
         else:
             content = self._content(file)
             if span := re.fullmatch(r"bytes=(\d+)-(\d+)", self.headers.get("Range", "")):
+                if int(span[1]) >= len(content):
+                    self._refuse(416, "InvalidRange", "The requested range is not satisfiable")
+                    return
                 content = content[int(span[1]) : int(span[2]) + 1]
             self._answer(206 if span else 200, content)
 

@@ -17,7 +17,7 @@ from skep.model.logs import SECOND_NS, LogLine
 from skep.model.restic import HELPER_LABEL, Repository
 from skep.model.runs import RUN_LABEL
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE, REPEAT_S
-from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
+from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENT_CODE
 from tests.fakes.kernel import Kernel
 
 if TYPE_CHECKING:
@@ -78,6 +78,7 @@ class SimLock:
 class SimRepository:
     """Tests set the faults at any time. `password` is a secret's content or a file's name, and None until created.
 
+    hangs: it takes requests, and answers none. restic prints nothing meanwhile.
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
     lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
     unread: the IDs of snapshots whose own files a listing cannot load.
@@ -89,6 +90,7 @@ class SimRepository:
     snapshots: list[SimSnapshot] = field(default_factory=list)
     locks: list[SimLock] = field(default_factory=list)
     cut: bool = False
+    hangs: bool = False
     wrong_password: bool = False
     full: bool = False
     damaged: bool = False
@@ -331,6 +333,7 @@ class _Job:
         """restic tries again for 15 minutes, with pauses that double."""
         if self.host.name in self.restic.full_hosts:
             raise _ExitError(DISK_FULL_CODE, "")
+        yield from self._await_response()
         until_s, pause_s = self.kernel.now_s() + RETRY_S, 1.0
         while self.repository.cut or (writes and (self.repository.full or self.repository.read_only)):
             url = self.env["RESTIC_REPOSITORY"].removeprefix("rest:")
@@ -342,6 +345,14 @@ class _Job:
             self._print(f"{call} returned error, retrying after {pause_s}s: {why}", stderr=True)
             yield from self._wait(pause_s)
             pause_s = min(60.0, 2 * pause_s)
+
+    def _await_response(self) -> Steps:
+        until_s = self.kernel.now_s() + float(self.env["SKEP_SILENCE_S"] or "inf")
+        while self.repository.hangs:
+            if self.kernel.now_s() >= until_s:
+                self.release(killed=True)
+                raise _ExitError(SILENT_CODE, "")
+            yield
 
     def _open(self) -> Steps:
         yield from self._reach("Stat(<config/0000000000>)")

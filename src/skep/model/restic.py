@@ -343,6 +343,7 @@ class Order:
     candidate: the repository with secrets that are being tested. The outcome says nothing about those in effect.
     owner: for a job of a stack's transfer, its OWNER_LABEL. That replaces VOLUME_LABEL and TARGET_LABEL.
     place: set in a batch. Its orders have the same name, node and repository, and are created and stopped together.
+    holds_services: stopped services wait for it, and could start at once if it failed. So it waits for no hung storage.
     """
 
     name: str
@@ -354,6 +355,7 @@ class Order:
     candidate: Repository | None = None
     owner: str = ""
     place: BatchPlace | None = None
+    holds_services: bool = False
 
 
 # --- Outcomes

@@ -144,6 +144,18 @@ def test_the_database_returns_while_the_repository_is_cut_off(shop: Shop) -> Non
     verify_on(shop, home, away)
 
 
+def test_a_restore_gives_a_hung_repository_up_before_its_first_write(shop: Shop) -> None:
+    shop.volume("backup", *WAIT)
+    home = shop.verify()[0]
+    shop.volume("restore", "--yes")
+    with held_at(shop, "save"):
+        assert shop.servers() == []
+        assert shop.verify()[0] == home
+        transfer = ended(shop)
+    assert (transfer["failedStep"], "has not responded" in transfer["error"]) == ("save", True), transfer
+    eventually(lambda: "its restore failed" in shop.world.skep.call("status").stdout, True)
+
+
 def test_a_wrong_password_stops_nothing(shop: Shop) -> None:
     shop.volume("backup", *WAIT)
     server, before = shop.verify(), backups(shop)

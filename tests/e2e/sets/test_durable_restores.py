@@ -89,7 +89,7 @@ def sql(host: SshHost, statement: str) -> str:
 
 def run_and_cut_power(laptop: Laptop, host: SshHost, disk: LoopDisk, command: str) -> str:
     """Run a command of skep, cut the host's power at its exit, and wait until the site is back. Returns its output."""
-    output = laptop.skep(*command.split(), "--yes", "--wait")
+    output = laptop.skep(*command.split(), "--wait")
     exited_s = time.monotonic()
     disk.cut_power()
     assert time.monotonic() - exited_s < 1
@@ -114,15 +114,15 @@ def test_the_data_is_exact_after_a_power_cut(laptop: Laptop, tmp_path: Path) -> 
         laptop.skep("stack", "backup", "shop", "--wait")
         write_uploads(disk, "later")
 
-        restored = run_and_cut_power(laptop, home, disk, "volume restore shop_uploads")
+        restored = run_and_cut_power(laptop, home, disk, "volume restore shop_uploads --yes")
         require_uploads(disk, "saved")
 
         [undo] = re.findall(r"skep (volume restore shop_uploads --at \w+)", restored)
-        run_and_cut_power(laptop, home, disk, undo)
+        run_and_cut_power(laptop, home, disk, f"{undo} --yes")
         require_uploads(disk, "later")
 
         sql(home, "delete from orders")
-        run_and_cut_power(laptop, home, disk, "stack restore shop")
+        run_and_cut_power(laptop, home, disk, "stack restore shop --yes")
         require_uploads(disk, "saved")
         assert sql(home, "select count(*) from orders") == "1000"
 

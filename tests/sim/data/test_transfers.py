@@ -491,6 +491,49 @@ async def test_a_cancelled_restore_returns_to_the_earlier_data(shop):
     assert (shop.content(source).rows, shop.runs_on(), (await view(shop)).damage) == (tuple(shop.rows), [source.id], "")
 
 
+@pytest.mark.parametrize(
+    ("kind", "step", "fault"),
+    [
+        (RESTORE, TransferStep.SAVE, "hangs"),
+        (RESTORE, TransferStep.READ_BACK, "cut"),
+        pytest.param(RESTORE, TransferStep.READ_BACK, "hangs", marks=pytest.mark.slow),
+        pytest.param(RESTORE, TransferStep.SAVE, "full", marks=pytest.mark.slow),
+        pytest.param(BACKUP, TransferStep.BACKUP, "hangs", marks=pytest.mark.slow),
+        pytest.param(MOVE, TransferStep.RESTORE, "hangs", marks=pytest.mark.slow),
+    ],
+)
+def test_services_return_soon_while_their_data_is_unwritten(kind, step, fault):
+    async def test(shop):
+        source, target = await shop.open()
+        await shop.do(BACKUP)
+        shop.restic.last_pass_s = 20
+        await shop.start(kind, **{RESTORE: {"force": True}, MOVE: {"node": target.host.name}, BACKUP: {}}[kind])
+        await shop.reach(step)
+        await shop.sim.clock.sleep(5)
+        setattr(shop.restic.repository, fault, True)
+        assert shop.runs_on() == []
+        await shop.sim.until(lambda _: shop.runs_on() == [source.id], 90)
+        setattr(shop.restic.repository, fault, False)
+        done = await shop.result(within_s=900)
+        assert (done.state, done.failed_step, shop.content(source).rows) == ("failed", step, tuple(shop.rows))
+        assert ("has not responded" in done.error) == (fault == "hangs")
+        assert f"{kind.capitalize()}Failed" in await shop.problems()
+
+    with_overview(test)()
+
+
+@with_shop
+async def test_a_restore_that_has_begun_to_write_outlasts_a_hung_repository(shop):
+    await shop.open()
+    await shop.do(BACKUP)
+    await shop.start(RESTORE, force=True)
+    await shop.reach(TransferStep.RESTORE)
+    shop.restic.repository.hangs = True
+    await shop.sim.clock.sleep(120)
+    shop.restic.repository.hangs = False
+    assert (await shop.result()).state == "succeeded"
+
+
 @pytest.mark.slow
 @with_shop
 async def test_no_service_starts_on_a_half_restored_copy(shop):

@@ -100,7 +100,14 @@ def order_of(stored: StoredTransfer, job: StoredJob) -> Order:
     else:
         repository = repository_of(stored, job)
         action = _restic_action(stored, job, item)
-    return Order(job.name, stored.transfer.cluster, job.node, repository, action, lane=job.volume, place=job.place)
+    order = Order(job.name, stored.transfer.cluster, job.node, repository, action, lane=job.volume, place=job.place)
+    return replace(order, holds_services=can_end_outage(stored))
+
+
+def can_end_outage(stored: StoredTransfer) -> bool:
+    """Whether services are stopped that a failure would start again at once, since none of their data is written."""
+    has_written = stored.transfer.kind is TransferKind.RESTORE and any(item.fill for item in stored.items)
+    return stored.is_halted and bool(stored.transfer.services) and not has_written
 
 
 def _read_back(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Read:

@@ -26,7 +26,7 @@ from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE
-from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE
+from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENCE_S, SILENT_CODE
 from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
 
 MESSAGE_MAX = 600
@@ -65,9 +65,13 @@ _WORDS = {
 }
 _BROKEN_FILE = (
     r"(?i:no such file|(key|file|object|blob|>) (does not|doesn't) exist|(key|object) not found|too.short"
-    r"|b2_download_file_by_name: 404)"
+    r"|b2_download_file_by_name: 404"
+    r"|\(416\)|(error|code|by_name):? 416\b|InvalidRange|range.* (not satisfiable|cannot be satisfied))"
 )
-"""The errors of storages for a missing or truncated file. "The Access Key Id you provided does not exist" is none."""
+"""The errors of storages for a missing or truncated file. "The Access Key Id you provided does not exist" is none.
+
+restic asks for the bytes that its index names. So the status 416, for a range beyond a file's end, shows a cut file.
+"""
 _NO_REFUSAL = re.compile(f"{_BROKEN_FILE}|input/output error")
 _FAILED_READ = re.compile(r"(?P<request>Load\(<\w+/\w*>, \d+, \d+\)|List\(\w+\)) failed: (?P<reason>.*)")
 """restic's line for a download or listing that it has given up."""
@@ -222,6 +226,9 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
         return _failure(cause, order, node, _redacted(end.message, repository))
     if end.exit_code is None:
         return _failure(Cause.INTERRUPTED, order, node, end.message)
+    if end.exit_code == SILENT_CODE:
+        silence = f"repository {order.repository} has not responded to {node or 'the cluster'} for {SILENCE_S} s"
+        return JobFailure(Cause.UNREACHABLE, silence)
     errors = list(_errors(log[-TAIL:]))
     damage = _damage(log)
     refusals = _refusals(log)

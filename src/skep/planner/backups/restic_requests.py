@@ -45,9 +45,16 @@ from skep.planner.render.service_spec import if_set
 # The exit codes that SCRIPT adds. restic's own are below 13, and 130.
 NO_VOLUME_CODE = 20
 DISK_FULL_CODE = 28
+SILENT_CODE = 29
 
 FULL_DISK_S = 5
-"""A read fails once its node's disk has been full for this long."""
+"""A backup or a read fails once its node's disk has been full for this long."""
+
+SILENCE_S = 75
+"""How long restic may stand still while services wait for it. That outlasts its own wait for a lock, of 60 s."""
+
+_EXT4_RESERVE = 4096
+"""The most blocks that ext4 keeps even from root, and still counts as free."""
 
 # Paths in the job's container.
 _SECRETS = "/run/secrets"
@@ -75,12 +82,22 @@ locking() {{
     [ $code = 11 ] || return $code
     call unlock >&2; call unlock >&2; call --retry-lock 1m "$@"
 }}
-is_disk_full() {{ [ "$(stat -f -c %f /cache)" -lt 256 ]; }}
+is_disk_full() {{ [ $(($(stat -f -c '%a < 256 && %f < 256 + {_EXT4_RESERVE}' /cache))) = 1 ]; }}
 end_on_full_disk() {{
     trap 'kill $! 2>/dev/null; wait $!; exit {DISK_FULL_CODE}' USR1
     while sleep 1 && kill -0 $$; do
         if is_disk_full; then full_s=$((full_s + 1)); else full_s=0; fi
         [ "$full_s" != {FULL_DISK_S} ] || kill -USR1 $$
+    done </dev/null >/dev/null 2>&1 &
+}}
+end_on_silence() {{
+    trap 'kill -9 $! 2>/dev/null; exit {SILENT_CODE}' USR2
+    while sleep 1 && kill -0 $$; do
+        read -r pid <{_CHILD} || continue
+        {{ read -r _ got; read -r _ sent; }} <"/proc/$pid/io" || continue
+        now="$pid $((got >> 15)) $((sent >> 20))"
+        if [ "$now" = "$before" ]; then silent_s=$((silent_s + 1)); else before=$now silent_s=0; fi
+        [ "$silent_s" != "$SKEP_SILENCE_S" ] || kill -USR2 $$
     done </dev/null >/dev/null 2>&1 &
 }}
 report() {{
@@ -97,8 +114,9 @@ identify() {{
     if [ $# = 1 ] && [ -f "$1" ]; then printf '"id": "%s"\\n' "$(echo "$1" | cut -d/ -f3)"
     else call cat config --no-lock; fi
 }}
-flush() {{ [ -z "$SKEP_WRITES" ] || await sync -f "$SKEP_ROOT$SKEP_WRITES"; }}
+flush() {{ [ -z "$SKEP_WRITES" ] || {{ sync -f "$SKEP_ROOT$SKEP_WRITES" & wait $!; }}; }}
 {SHORT_READS}
+[ -z "$SKEP_SILENCE_S" ] || end_on_silence
 case $1 in
 measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
@@ -108,6 +126,7 @@ idle) sleep 604800 & wait $!; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
 backup)
     [ -d "$2" ] || exit {NO_VOLUME_CODE}
+    end_on_full_disk
     [ -z "$SKEP_DATABASE" ] || for data in "$2" "$2"/* "$2"/*/*; do
         [ -d "$data/global" ] && [ -f "$data/PG_VERSION" ] && read -r major <"$data/PG_VERSION" || continue
         case $major in 9.[0-6] | [1-9][0-9]) set -- "$@" "--tag={POSTGRES_TAG}$major";; esac
@@ -162,8 +181,13 @@ A read starts with an empty cache, because the node's would hide missing trees. 
 `dump` crashes on a missing one. `dump` reports no progress, so the kernel's count of its output stands in. That is
 rounded down to a MiB, or else the network requests of a stuck job would count as progress.
 
-If that cache finds no room, restic retries its download for 15 minutes, while the services may be stopped. So a read
-ends itself on a full disk.
+If a cache finds no room, restic retries its download for 15 minutes, while the services may be stopped. So a backup and
+a read end themselves on a full disk.
+
+If the repository hangs, restic says nothing for minutes. It is as quiet while it loads a large index, so its log cannot
+tell the two apart. With SKEP_SILENCE_S, the job ends once a run of restic has read less than 32 KiB in that time, and
+has written no more than its lines of progress. That takes SIGKILL, or restic would wait to give its lock back. The
+flush is no such run, and may take as long as the disk needs.
 """
 
 
@@ -303,6 +327,7 @@ def _order_variables(order: Order) -> dict[str, str]:
         "RESTIC_CACHE_DIR": _root(order) + _EMPTY_CACHE if has_no_cache else "/cache",
         "SKEP_BYTES": str(action.size_bytes or "") if isinstance(action, restic.Read) else "",
         "SKEP_ROOT": _root(order),
+        "SKEP_SILENCE_S": str(SILENCE_S) if order.holds_services and order.repository else "",
         "SKEP_WRITES": _written_path(action) if isinstance(action, restic.Restore | restic.CopyVolume) else "",
         "SKEP_DATABASE": "yes" if isinstance(action, restic.Backup) and action.image else "",
         "SKEP_LIST": _listed_after(action),

@@ -46,7 +46,7 @@ from skep.planner.backups.observation import (
     names_of,
     stopped_services,
 )
-from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, ON_REPOSITORY, RESTORES, saves_draft, set_of
+from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, ON_REPOSITORY, RESTORES, can_end_outage, saves_draft, set_of
 from skep.planner.backups.reports import EMPTY_SNAPSHOT, describe_step, failure_advice
 from skep.planner.backups.safeguards import writes_live_copy
 from skep.planner.explain.object_problems import listing
@@ -55,7 +55,7 @@ STALL_S = 600.0
 """A step fails after this time without progress. Dependants wait as long for a dependency that does not return."""
 
 STUCK_S = 60.0
-"""The shorter limit for a job that reports errors in TIDY, or in a stop with a deadline. Also see `_finish_stops`."""
+"""The shorter limit for a job that reports errors in TIDY, or in a stop that can end. Also see `_finish_stops`."""
 
 WAIT_S = 1800.0
 """The longest wait for runs, jobs and releases before the stop."""
@@ -734,14 +734,17 @@ def _with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Sto
 
 
 def _watch_jobs(stored: StoredTransfer, facts: TransferFacts) -> Wait:
-    """Wait for the jobs. A job that reports errors gets less time in TIDY, and in a stop that has a deadline."""
+    """Wait for the jobs. A job that reports errors gets less time in TIDY, and if its failure would end an outage.
+
+    There, a job that reports nothing ends itself: see SILENCE_S of `restic_requests.py`.
+    """
     message = stored.transfer.message
     troubled = next((state for state in facts.jobs.values() if state and state.detail), None)
     if troubled is None:
         if stored.transfer.lock:
             message = f"{message}: {stored.transfer.lock}"
         return Wait(message, STALL_S)
-    gives_up_early = bool(stored.deadline_s) or stored.transfer.step is TransferStep.TIDY
+    gives_up_early = bool(stored.deadline_s) or can_end_outage(stored) or stored.transfer.step is TransferStep.TIDY
     return Wait(f"{message}: {troubled.detail}", STUCK_S if troubled.has_started and gives_up_early else STALL_S)
 
 
