@@ -8,6 +8,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
+from skep import __version__
 from skep.controller.features.dependencies import Server
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.status.overview.feed import Feed
@@ -119,7 +120,7 @@ async def _build_image(which: ImageName) -> str:
     return f"skep/{which}:1"
 
 
-INFO = Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
+INFO = Info("default", __version__, "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
 SERVER = Server(INFO, "host-1", "/var/lib/skep/skep.db", _build_image)
 FIRST_TERM = SimpleNamespace(records=lambda: SimpleNamespace(term=1))
 ALONE = LeaderView("host-1", "leader", "host-1", "", 1, "/var/lib/skep/skep.db")

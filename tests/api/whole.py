@@ -7,6 +7,7 @@ from operator import attrgetter
 from random import Random
 from typing import Any
 
+from skep import __version__
 from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
 from skep.model.views import Caller, Info
@@ -22,7 +23,7 @@ FARM = StaticCluster("farm", ("sim://farm",))
 class WholeFront:
     """Everything that a core can do; `start` and `stop` are called on the server's loop."""
 
-    server, observations = replace(SERVER, info=Info("skep", "0.1.0", "", "/var/lib/skep", 1)), FIRST_TERM
+    server, observations = replace(SERVER, info=Info("skep", __version__, "", "/var/lib/skep", 1)), FIRST_TERM
     installed = installation = source = None
 
     def __init__(self, *, overview: bool = False) -> None:

@@ -1,17 +1,19 @@
 """Generates the client's types from OpenAPI. After a change to the API: `python -m tests.cli.response_types`."""
 
 import json
+import re
 import textwrap
 from pathlib import Path
 from typing import Any
 
-from tests.cli.api_shapes import Shape, current_document, reachable, releases
+from skep.api.app import create_api
+from tests.api.front_double import FrontDouble
 
 PATH = Path(__file__).parents[2] / "src/skep/cli/responses.pyi"
 HEADER = """\
 # The responses of the HTTP API. Generated from OpenAPI by `python -m tests.cli.response_types`: do not edit.
 
-from typing import Literal, NotRequired, TypeAlias, TypedDict
+from typing import Literal, TypeAlias, TypedDict
 """
 SCALARS = {"string": "str", "integer": "int", "number": "float", "boolean": "bool", "null": "None"}
 
@@ -20,29 +22,33 @@ Schema = dict[str, Any]
 
 def stub() -> str:
     """The text of responses.pyi."""
-    document = current_document()
+    document = create_api(FrontDouble()).openapi()
     schemas = document["components"]["schemas"]
-    lacking = last_releases_without(Shape.of_document(document))
-    return "\n".join([HEADER, *(declaration(name, schemas[name], lacking) for name in sorted(reachable(document)))])
+    return "\n".join([HEADER, *(declaration(name, schemas[name]) for name in sorted(reachable(document)))])
 
 
-def last_releases_without(current: Shape) -> dict[tuple[str, str], str]:
-    """The newest release that does not send a field, by the names of the object and the field."""
-    return {field: version for version in releases() for field in current.fields_missing_in(Shape.of_release(version))}
+def references(part: object) -> set[str]:
+    """The names of the schemas that a part of a document refers to."""
+    return set(re.findall(r'"#/components/schemas/([\w-]+)"', json.dumps(part)))
 
 
-def declaration(name: str, schema: Schema, lacking: dict[tuple[str, str], str]) -> str:
+def reachable(document: Schema) -> set[str]:
+    """The names of the schemas that responses use, directly or through other schemas."""
+    schemas = document["components"]["schemas"]
+    parts = [operation["responses"] for path in document["paths"].values() for operation in path.values()]
+    found: set[str] = set()
+    while new := references(parts) - found:
+        found |= new
+        parts = [schemas[name] for name in new]
+    return found
+
+
+def declaration(name: str, schema: Schema) -> str:
     if "properties" not in schema:
         return f"{name}: TypeAlias = {type_of(schema)}\n"
     description = f'"""{schema["description"]}"""\n\n' if "description" in schema else ""
-    fields = "".join(
-        field_line(field, type_of(value), lacking.get((name, field))) for field, value in schema["properties"].items()
-    )
+    fields = "".join(f"{field}: {type_of(value)}\n" for field, value in schema["properties"].items())
     return f"class {name}(TypedDict):\n{textwrap.indent(description + fields, '    ')}"
-
-
-def field_line(field: str, kind: str, release: str | None) -> str:
-    return f"{field}: NotRequired[{kind}]  # not in {release}\n" if release else f"{field}: {kind}\n"
 
 
 def type_of(schema: Schema) -> str:

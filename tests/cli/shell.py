@@ -10,6 +10,7 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 
+from skep import __version__
 from skep.cli.main import main
 from skep.system.logs import log
 
@@ -89,6 +90,7 @@ def exit_code(arguments: list[str]) -> int:
 def check_golden(name: str, text: str) -> None:
     """What was agreed on is in golden/NAME.txt; with UPDATE_GOLDEN=1 it is what is printed now."""
     file = GOLDEN / f"{name}.txt"
+    text = text.replace(__version__, "CURRENT")
     if os.environ.get("UPDATE_GOLDEN"):
         file.parent.mkdir(exist_ok=True)
         file.write_text(text)

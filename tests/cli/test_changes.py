@@ -46,8 +46,3 @@ def test_totals_are_sums_without_what_runs_on() -> None:
     assert total(found) == (
         "Total: 2 configured, 1 unchanged; 1 machine to create; 3 machines to replace, their disks will be deleted"
     )
-
-
-def test_an_older_server_tells_no_effects() -> None:
-    assert details({"change": "configured"}) == []
-    assert total([{"change": "configured"}]) == "Total: 1 configured"

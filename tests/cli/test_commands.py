@@ -15,6 +15,7 @@ from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import KeyView, MemberView
+from skep.system.blocking_http import Response
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.cli.problems import report_problems
 from tests.cli.shell import Shell, check_golden
@@ -84,7 +85,24 @@ def test_what_is_printed_is_what_was_agreed(
 def test_version_tells_the_client_from_the_server(shell: Shell) -> None:
     result = shell.skep("version")
     assert (result.code, result.err) == (0, "")
-    check_golden("version", result.out.replace(__version__, "CURRENT"))
+    check_golden("version", result.out)
+
+
+def test_another_version_gets_one_warning(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    usual = shell.skep("status")
+    monkeypatch.setattr("skep.cli.client.__version__", "99.0.0")
+    result = shell.skep("status")
+    assert (result.code, result.out) == (0, usual.out)
+    assert result.err.count("warning") == 1
+    assert f"this is skep 99.0.0, and the server has {__version__}" in result.err
+
+
+def test_a_field_that_another_version_lacks_is_no_internal_error(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skep.cli.client.Client._exchange", lambda *_: Response(200, {}, b"{}"))
+    result = shell.skep("workload", "ls")
+    assert result.code == 1
+    assert "the response lacks the field" in result.err
+    assert "the server has 0.8.0 or older" in result.err
 
 
 def test_the_status_of_nothing_says_what_to_do(shell: Shell, front: FrontDouble) -> None:

@@ -154,16 +154,6 @@ def test_an_sqlite_file_is_not_saved_beside_an_old_journal(
     assert [path.read_bytes() for path in laptop.folder.iterdir()] == [b"mine"]
 
 
-@pytest.mark.parametrize(("journals", "warns"), [(None, True), ((), False)])
-def test_an_sqlite_file_from_an_older_server_gets_a_warning(
-    laptop: Laptop, journals: tuple[str, ...] | None, warns: bool
-) -> None:
-    laptop.offer_database("wal")
-    laptop.inventory = replace(laptop.inventory, journals=journals)
-    result = laptop.download("web:/data/app.db")
-    assert (result.code, "may lack rows" in result.err) == (0, warns)
-
-
 @pytest.mark.parametrize("source", ["", "web:", "web:up", "/up", "web:/\udcff"])
 def test_a_malformed_source_asks_no_server(laptop: Laptop, source: str) -> None:
     assert laptop.download(source).code == 1

@@ -49,10 +49,6 @@ def test_the_last_wait_names_the_domains_of_its_service() -> None:
     assert outage_lines(histories) == []
 
 
-def test_an_older_server_has_no_waits() -> None:
-    assert wait_lines([{"name": "shop"}]) == []
-
-
 def test_a_domain_whose_visitors_wait_is_not_down() -> None:
     held = DomainView("shop.test", UrlState.FAILING, "HTTP 503", is_held=True)
     views = [{"url": as_json(url_of("web", held, answering("blog.test")))}]

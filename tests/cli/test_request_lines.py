@@ -51,7 +51,3 @@ def test_failures_without_a_5xx_are_named() -> None:
 
 def test_a_site_without_figures_gets_one_line() -> None:
     assert request_lines([{"requests": UNREAD}] * 2) == ["  Requests are not measured: no proxy"]
-
-
-def test_an_older_server_gets_no_line() -> None:
-    assert request_lines([{"name": "shop.test"}]) == []

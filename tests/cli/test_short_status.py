@@ -14,11 +14,10 @@ from skep.model.overview import Attention, ProblemView
 from skep.model.requests import RequestsView
 from skep.model.state import Condition, ConditionType
 from skep.model.urls import DomainView, UrlState
-from skep.model.views import KeyView, MemberView, UnmanagedStackView
+from skep.model.views import KeyView, MemberView
 from skep.model.volume_views import BackupAge, StackBackupAges
 from skep.planner.explain.server_problems import pause_problem
 from tests.api.bodies import as_json
-from tests.cli.api_shapes import Shape
 from tests.cli.test_wait import DONE
 from tests.cli.top.domains import ADVICE, answering, misdirected, url_of
 
@@ -174,25 +173,6 @@ def test_a_part_that_fails_is_named(site: Installed, screen: Screen) -> None:
         "Cannot show the last outage: busy",
         "Cannot list the stacks that run without skep: busy",
     ]
-
-
-def test_an_older_server_gets_the_columns_that_it_can_fill(site: Installed, screen: Screen) -> None:
-    problem = as_json(ProblemView("n", Attention.NEEDS_YOU, "node", "n", "h2", "HostDown", "down"))
-    newer = ("partOf", "outage", "effects", "suspects", "domains")
-    site.status["problems"] = [{field: value for field, value in problem.items() if field not in newer}]
-    del site.status["backupAges"], site.status["workloads"][0]["url"]["domains"], site.replies["/v1/domains"]
-    lines = screen(site)
-    assert lines[:4] == ["prod: 3 of 3 hosts, 1 of 1 domain", "", "STACK  READY  DOMAIN", "shop   1/1    shop.test"]
-    assert lines[-1].startswith("  node/h2: down")
-
-
-@pytest.mark.parametrize("installation", ["prod", ""])
-def test_a_server_of_0_2_0_gets_a_command_to_adopt_a_stack(site: Installed, screen: Screen, installation: str) -> None:
-    shape = Shape.of_release("0.2.0")
-    today = as_json(UnmanagedStackView("old shop", "edge", 2, "edge/old shop", "a newer server's command"))
-    site.replies["/v1/unmanaged-stacks"] = shape.trimmed([today], shape.routes["GET /v1/unmanaged-stacks"])
-    site.installation = installation
-    assert screen(site)[-1].endswith("  skep stack deploy -c FILE 'old shop' --adopt --cluster edge")
 
 
 def test_a_workload_outside_of_stacks_has_a_row(site: Installed, screen: Screen) -> None:

@@ -291,18 +291,6 @@ def test_only_a_swarm_gets_the_warnings_about_swarms(shell: Shell, front: StackF
         assert (result.err.count("web.build"), result.err.count("on a Swarm")) == (1, 0 if plain_engine else 1)
 
 
-def test_an_older_server_is_named_if_it_lacks_a_database(
-    shell: Shell, front: StackFront, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def refuse(files: Sequence[SourceFile], options: ApplyOptions) -> None:
-        message = 'must be , postgres or mariadb, not "mysql"'  # as 0.7.0 answers
-        raise InvalidError([Fault(message, "Services.web.Options.Database", files[0].name, 1)])
-
-    monkeypatch.setattr(front, "plan", refuse)
-    result = shell.skep(*DEPLOY, "--dry-run")
-    assert (result.code, "Upgrade the server first" in result.err) == (1, True)
-
-
 def test_an_empty_secret_is_reported_once(shell: Shell, front: StackFront, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(files: Sequence[SourceFile], options: ApplyOptions) -> None:
         raise InvalidError([Fault("must have at least 1 byte", "secrets.key", files[0].name)])

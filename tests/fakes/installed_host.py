@@ -72,6 +72,7 @@ class FakeHost:
     def __init__(self, network: FakeHosts, state: HostState) -> None:
         self._network, self.state = network, state
         self.is_dead, self.holder = False, ""
+        self.refuses_logins = False
         self.only_client = ""
         self.firewall_error = ""
         self.routes: dict[str, str] = {}
@@ -102,7 +103,7 @@ class FakeHost:
     async def _operation(self, name: str, *, needs_lock: bool = True) -> AsyncIterator[None]:
         await asyncio.sleep(0)
         self._network.hook(self.address, name, "before")
-        if self.is_dead:
+        if self.is_dead or self.refuses_logins:
             raise UnavailableError(f"cannot log in to {self.address}: No route to host")
         if needs_lock and not self.holder:
             raise RefusedError(f"{self.address}: this command has lost its lock")

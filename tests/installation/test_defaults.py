@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.install.older_servers import REWRITES, without_new_defaults
 from skep.cli.stack_reader import load_stack
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
@@ -88,20 +87,6 @@ def test_written_values_win_and_are_stored(defaults: Defaults, while_: str, befo
 
 def test_a_file_without_x_skep_renders_the_same() -> None:
     assert replace(read(NEW_DEFAULTS).spec.contents, defaults=OLD_DEFAULTS) == read(OLD_DEFAULTS).spec.contents
-
-
-def test_an_older_server_is_asked_about_the_same_services() -> None:
-    write_policies("offsite", "offsite")
-    assert without_new_defaults(read(NEW_DEFAULTS)).spec == read(OLD_DEFAULTS).spec
-
-
-def test_an_older_server_gets_the_labels_of_the_proxys_keys_without_the_keys() -> None:
-    FILE.write_text(web("x-skep: {domain: shop.test, port: 80, hold: false, sticky: true, scheme: h2c}"))
-    stack = read(NEW_DEFAULTS)
-    for field in ("Hold", "Sticky", "Scheme"):
-        older = REWRITES[f".Options.{field}"](stack).spec
-        assert (f'"{field}"' in request_text(stack.spec), f'"{field}"' in request_text(older)) == (True, False)
-        assert older.contents.services[0].body == stack.spec.contents.services[0].body
 
 
 @pytest.mark.parametrize(

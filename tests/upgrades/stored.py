@@ -5,6 +5,7 @@ such as a running transfer or round of maintenance. Their values mean nothing.
 """
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import fields, is_dataclass
 from enum import Enum
@@ -140,11 +141,16 @@ def encoded() -> dict[str, list[str]]:
     }
 
 
+RETIRED = re.compile(r"source.*\.(dropped|added|uses)\[\]\.node")
+"""The stored fields that nothing reads. Each must have a default in the last release, whose server may lead again."""
+
+
 def unread(path: str, value: bytes) -> list[str]:
     """The fields of a stored document that today's code loses or changes."""
     if (kind := _BY_FOLDER[path.partition("/")[0]]) is None:
         return []
-    return lost(json.loads(value)["body"], json.loads(msgspec.json.encode(documents.decode(kind, value))), path)
+    fields = lost(json.loads(value)["body"], json.loads(msgspec.json.encode(documents.decode(kind, value))), path)
+    return [field for field in fields if not RETIRED.fullmatch(field)]
 
 
 def listed(snapshots: list[Any]) -> Any:

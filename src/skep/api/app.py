@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from fastapi import APIRouter, Depends, FastAPI, Request, Response
@@ -167,13 +168,19 @@ async def reject_unknown_query(request: Request) -> None:
 
 
 class _Application(FastAPI):
-    """A FastAPI application that answers HEAD wherever it answers GET."""
+    """A FastAPI application that names its version in a header, and answers HEAD wherever it answers GET."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        send = partial(self._send_with_version, send)
         if scope.get("method") == "HEAD":
             await self._head(scope, receive, send)
         else:
             await super().__call__(scope, receive, send)
+
+    async def _send_with_version(self, send: Send, message: Message) -> None:
+        if message["type"] == "http.response.start":
+            message = {**message, "headers": [*message.get("headers", ()), (b"skep-version", self.version.encode())]}
+        await send(message)
 
     async def _head(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Run the GET route until its headers are sent. A stream would never end by itself."""

@@ -25,7 +25,7 @@ def stack_lines(found: StackBackupsView) -> Iterator[str]:
         yield from ("", *show_whole(volume_tables.sets(found["sets"]), "VOLUMES", "DRILL"))
     else:
         yield from _no_backup(found)
-    if dumps := found.get("dumps"):  # an older server sends none
+    if dumps := found["dumps"]:
         yield from ("", _dumps_heading(found["stack"], dumps))
         yield from show_whole(volume_tables.sets(dumps), "VOLUMES", "DRILL")
     yield from remark_lines(found)

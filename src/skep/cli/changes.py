@@ -81,7 +81,7 @@ def _needs_total(found: Sequence[ChangeView | PlanView]) -> bool:
 
 
 def details(change: ChangeView | PlanView) -> list[str]:
-    """The changed fields, then their effects on members. An older server may send neither."""
+    """The changed fields, then their effects on members."""
     if rotated := _rotated(change):
         return name_lines(change["key"].partition("/")[2], rotated)
     if stack := change.get("stack"):

@@ -10,6 +10,7 @@ from os import PathLike
 from socket import AF_UNIX, SOCK_STREAM, socket
 from typing import TypeVar, cast
 
+from skep import __version__
 from skep.cli.api_requests import api_request
 from skep.cli.errors import (
     CommandError,
@@ -81,6 +82,7 @@ class Client:
     `installation`: its name, if the working directory has chosen the servers.
     `person` looks up the user's name, which each change carries as a label.
     `source` changes when the responses begin to come from another leader, or from none.
+    `server_version`: that of the last response. `warns_of_version`: the first one that differs gets a warning.
     """
 
     installation = ""
@@ -96,6 +98,8 @@ class Client:
         self.announces_waits = True
         self.person: Callable[[], str] = str
         self.source: object = None
+        self.server_version = __version__
+        self.warns_of_version = True
         self._has_warned = False
 
     def get(self, path: str, timeout_s: float = TIMEOUT_S, *, returns: type[Answer] | None = None) -> Answer:
@@ -165,6 +169,7 @@ class Client:
         headers = {} if is_read else person_headers(self.person())
         with self.waiting(path):
             response = self._exchange(api_request(method, path, body, headers), is_read, timeout_s)
+        self._note_version(response)
         answer = self.decode(response.status, response.body)
         self.note_headers(response.headers)
         return answer
@@ -195,6 +200,20 @@ class Client:
             raise self.failed_change(error, timeout_s) from error
         finally:
             connection.close()
+
+    def _note_version(self, response: Response) -> None:
+        """Update `server_version`. Older servers name none, and neither does a listener that refuses the client."""
+        is_from_api = response.status < 400 or response.status in (404, 422)
+        if is_from_api and response.body.startswith((b"{", b"[")):
+            self.server_version = response.headers.get("skep-version", "0.8.0 or older")
+        if self.warns_of_version and self.server_version != __version__:
+            self.warns_of_version = False
+            CommandError(f"warning: {self.other_version()}").show()
+
+    def other_version(self) -> str:
+        """The message for a server with another version."""
+        advice = "Upgrade the older one. `skep install` upgrades the servers of an installation"
+        return f"this is skep {__version__}, and the server has {self.server_version}. {advice}"
 
     def note_headers(self, headers: Mapping[str, str]) -> None:
         """Update `source`, and report a stale response."""

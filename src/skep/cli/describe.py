@@ -52,9 +52,7 @@ def fetch_advice(client: Client, view: KeyView) -> str:
     if tables.shown_state(view).word == "Ready":
         return ""
     try:
-        return advice_for(
-            view, client.get("/v1/status", returns=Status).get("problems", ())
-        )  # an older server reports none
+        return advice_for(view, client.get("/v1/status", returns=Status)["problems"])
     except CommandError as error:  # the description is worth printing without it
         return f"Run `skep status`. The advice could not be fetched: {error}"
 

@@ -106,14 +106,14 @@ class Domain:
 
 
 def domains_of(url: UrlView | None) -> list[Domain]:
-    """The domains in a service's `UrlView`. An older server reports only the URL, or nothing."""
+    """The domains in a service's `UrlView`."""
     if not url:
         return []
     return [_domain(view, url) for view in url.get("domains") or ()] or [_host_of(url)]
 
 
 def _host_of(url: UrlView) -> Domain:
-    """The host of a URL, for an older server that lists no domains."""
+    """The host of a URL that lists no domains."""
     name = _address(url["url"]).partition("/")[0]
     state = url["state"] if url["state"] in RESULTS else "unknown"
     return Domain(name, url["service"], url["url"], state, detail=url["detail"], advice=url["advice"])
@@ -399,7 +399,7 @@ def wait_lines(histories: Sequence[DomainHistoryView]) -> list[str]:
 
 
 def last_wait(histories: Sequence[DomainHistoryView]) -> SharedWait | None:
-    """The newest wait in /v1/domains, with the names of its `domains`. An older server reports none."""
-    waits = [(history["name"], wait) for history in histories for wait in history.get("waits", ())]
+    """The newest wait in /v1/domains, with the names of its `domains`."""
+    waits = [(history["name"], wait) for history in histories for wait in history["waits"]]
     last = max((wait for _, wait in waits), key=itemgetter("startSeconds"), default=None)
     return {**last, "domains": sorted(name for name, wait in waits if wait == last)} if last else None

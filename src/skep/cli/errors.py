@@ -1,6 +1,5 @@
 """The errors that a command prints, named after what went wrong with its request."""
 
-import re
 import sys
 
 from skep.cli.responses import Problem
@@ -42,13 +41,6 @@ class ServerRefusalError(CommandError):
         self.body = body
         self.faults = len(body.get("faults") or ())
         super().__init__(_text(body))
-
-
-def is_refused_for(error: CommandError, field: str) -> bool:
-    """Whether the error, or its cause, is the server's refusal of a field whose path ends like this, or of its item."""
-    refusals = (found for found in (error, error.__cause__) if isinstance(found, ServerRefusalError) and found.faults)
-    paths = (fault["path"] for refusal in refusals for fault in refusal.body["faults"])
-    return any(re.sub(r"\[\d+\]$", "", path).endswith(field) for path in paths)
 
 
 def _text(body: Problem) -> str:

@@ -54,7 +54,7 @@ def workloads_of(services: Iterable[MemberView], views: Mapping[str, KeyView]) -
 
 def _offered_ways(stack: KeyView) -> list[str]:
     deploy = stack.get("deploy")
-    return deploy.get("waysOut", []) if deploy else []  # an older server sends none
+    return deploy["waysOut"] if deploy else []
 
 
 def ways_out(stack: KeyView, views: Mapping[str, KeyView]) -> list[str]:

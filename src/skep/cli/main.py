@@ -9,6 +9,7 @@ from typing import cast
 
 import click
 
+from skep import __version__
 from skep.cli import parser
 from skep.cli.command_table import COMMANDS, CONNECTION, SERVERS, STARTS_A_SERVER
 from skep.cli.errors import CommandError, texts_of
@@ -132,7 +133,12 @@ def _call(command: Command, values: dict[str, object], arguments: list[str]) -> 
             values = resolve_service(client, command, values, arguments)
         connection = {option.name for option in CONNECTION}
         own = {name: value for name, value in values.items() if name not in connection}
-        return command.load()(client, **command.fixed, **own)
+        try:
+            return command.load()(client, **command.fixed, **own)
+        except KeyError as error:
+            if client.server_version == __version__:
+                raise
+            raise CommandError(f"the response lacks the field {error}, because {client.other_version()}") from error
 
 
 def _server_flags(servers: dict[str, str | None]) -> list[str]:

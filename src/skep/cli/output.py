@@ -387,7 +387,7 @@ Remarked = (
 
 
 def remarks_of(view: Remarked) -> list[Remark]:
-    """The remarks of a response. Some views, and all those of older servers, have only `notes`."""
+    """The remarks of a response. Some views have only `notes`."""
     if "remarks" not in view:
         return [Remark.parse(note) for note in view.get("notes", ())]
     return [

@@ -9,7 +9,7 @@ HOUR_MINUTES = 60
 
 
 def last_hours(histories: Sequence[DomainHistoryView]) -> list[RequestsView]:
-    """The `RequestsView` of each domain in /v1/domains. A mere URL has none, and an older server sends none."""
+    """The `RequestsView` of each domain in /v1/domains. A mere URL has none."""
     return [hour for history in histories if (hour := history.get("requests"))]
 
 

@@ -1,6 +1,6 @@
 # The responses of the HTTP API. Generated from OpenAPI by `python -m tests.cli.response_types`: do not edit.
 
-from typing import Literal, NotRequired, TypeAlias, TypedDict
+from typing import Literal, TypeAlias, TypedDict
 
 class ActionView(TypedDict):
     """One action of a plan. `kind` and `reason` have fixed values for programs; `text` is for people."""
@@ -73,9 +73,9 @@ class BuildView(TypedDict):
     message: str
     source: str
     commit: str
-    repository: NotRequired[str]  # not in 0.5.0
-    dirty: NotRequired[bool]  # not in 0.6.0
-    copies: NotRequired[list[BuildCopyView]]  # not in 0.6.0
+    repository: str
+    dirty: bool
+    copies: list[BuildCopyView]
 
 class BuildsView(TypedDict):
     """The builds of a cluster. The `unreachable` nodes are down or have not answered, and may have any build."""
@@ -93,20 +93,20 @@ class ChangeView(TypedDict):
     `remarks` say on which server a group lives, and warn about its hosts and pinned data. `notes` has them as texts.
     `nextRunSeconds`, `nextRunsSeconds`, `timezone` and `scheduleInWords` are as in PlanView."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
-    notes: NotRequired[list[str]]  # not in 0.1.0
+    remarks: list[Remark]
+    notes: list[str]
     key: str
     change: str
     generation: int
     changed: list[str]
-    fields: NotRequired[list[FieldView]]  # not in 0.1.0
-    effects: NotRequired[list[EffectView]]  # not in 0.1.0
-    stack: NotRequired[StackPlanView | None]  # not in 0.1.0
-    rotated: NotRequired[list[ObjectPlanView]]  # not in 0.1.0
-    nextRunSeconds: NotRequired[float]  # not in 0.2.0
-    nextRunsSeconds: NotRequired[list[float]]  # not in 0.3.0
-    timezone: NotRequired[str]  # not in 0.7.0
-    scheduleInWords: NotRequired[str]  # not in 0.7.0
+    fields: list[FieldView]
+    effects: list[EffectView]
+    stack: StackPlanView | None
+    rotated: list[ObjectPlanView]
+    nextRunSeconds: float
+    nextRunsSeconds: list[float]
+    timezone: str
+    scheduleInWords: str
 
 class Chart(TypedDict):
     """The samples of one quantity, oldest first. A sample is None if nothing was measured.
@@ -143,8 +143,8 @@ class Checkup(TypedDict):
     atSeconds: float
     passed: bool
     findings: list[Finding]
-    gaps: NotRequired[list[Gap]]  # not in 0.3.0
-    suggestions: NotRequired[list[str]]  # not in 0.5.0
+    gaps: list[Gap]
+    suggestions: list[str]
 
 class CleaningView(TypedDict):
     """The cleaning of a cluster, or its plan. It lists every node."""
@@ -179,7 +179,7 @@ class ClusterView(TypedDict):
     origin: str
     engines: list[EngineView]
     partitioned: bool
-    secondNames: NotRequired[list[str]]  # not in 0.3.0
+    secondNames: list[str]
 
 class CommitInfo(TypedDict):
     """The identity of a git commit.
@@ -240,9 +240,9 @@ class DeliveryView(TypedDict):
     confirmed: bool
     replaced: str
     restored: bool
-    hosts: NotRequired[list[str]]  # not in 0.4.0
-    rolledBack: NotRequired[bool]  # not in 0.5.0
-    abandonedJobs: NotRequired[list[str]]  # not in 0.6.0
+    hosts: list[str]
+    rolledBack: bool
+    abandonedJobs: list[str]
 
 class DeployView(TypedDict):
     """The newest deploy of a stack. Services go by their names in the stack file.
@@ -261,7 +261,7 @@ class DeployView(TypedDict):
     restored: list[str]
     cannotUndo: str
     backupNote: str
-    waysOut: NotRequired[list[str]]  # not in 0.7.0
+    waysOut: list[str]
 
 class DescriptionView(TypedDict):
     """A KeyView with the `volumes` of the object's services on a Swarm, as in the list of volumes."""
@@ -290,17 +290,17 @@ class DescriptionView(TypedDict):
     paused: str
     unprovenSeconds: float
     givenUp: bool
-    stack: NotRequired[str]  # not in 0.1.0
-    stopped: NotRequired[str]  # not in 0.2.0
-    build: NotRequired[str]  # not in 0.2.0
-    previousBuild: NotRequired[str]  # not in 0.2.0
-    schedule: NotRequired[ScheduleView | None]  # not in 0.2.0
-    url: NotRequired[UrlView | None]  # not in 0.3.0
-    urls: NotRequired[list[UrlView]]  # not in 0.4.0
-    commit: NotRequired[str]  # not in 0.3.0
-    imageCommit: NotRequired[str]  # not in 0.6.0
-    deploy: NotRequired[DeployView | None]  # not in 0.6.0
-    volumes: NotRequired[list[VolumeView]]  # not in 0.2.0
+    stack: str
+    stopped: str
+    build: str
+    previousBuild: str
+    schedule: ScheduleView | None
+    url: UrlView | None
+    urls: list[UrlView]
+    commit: str
+    imageCommit: str
+    deploy: DeployView | None
+    volumes: list[VolumeView]
 
 class DiskSummary(TypedDict):
     """The fullest disk that holds a node's images, containers or volumes, as `df` showed it at `measuredSeconds`.
@@ -333,7 +333,7 @@ class DomainChange(TypedDict):
     detail: str
     causes: list[str]
     isNew: bool
-    isForced: NotRequired[bool]  # not in 0.6.0
+    isForced: bool
 
 class DomainHistoryView(TypedDict):
     """The last 30 days of a domain of the workload `service`, until `untilSeconds`. All lists are oldest first.
@@ -349,8 +349,8 @@ class DomainHistoryView(TypedDict):
     isTruncated: bool
     outages: list[Outage]
     annotations: list[Annotation]
-    requests: NotRequired[RequestsView | None]  # not in 0.6.0
-    waits: NotRequired[list[Wait]]  # not in 0.7.0
+    requests: RequestsView | None
+    waits: list[Wait]
 
 class DomainOutage(TypedDict):
     """A reason why `domain` is down during the turn of the node named `node`: the outage of `service`.
@@ -389,10 +389,10 @@ class DomainView(TypedDict):
     isRouted: bool
     isServed: bool
     isNew: bool
-    withoutCertificate: NotRequired[UrlState]  # not in 0.5.0
-    unreachable: NotRequired[str]  # not in 0.5.0
-    awaitsCertificate: NotRequired[bool]  # not in 0.5.0
-    isHeld: NotRequired[bool]  # not in 0.7.0
+    withoutCertificate: UrlState
+    unreachable: str
+    awaitsCertificate: bool
+    isHeld: bool
 
 class DownloadEnded(TypedDict):
     """The message that the content of a download is complete."""
@@ -431,8 +431,8 @@ class DrainEffectView(TypedDict):
     detail: str
     needsForce: bool
     volumes: list[str]
-    pinned: NotRequired[bool]  # not in 0.2.0
-    losesFiles: NotRequired[bool]  # not in 0.3.0
+    pinned: bool
+    losesFiles: bool
 
 class DrainMove(TypedDict):
     """A move of `volumes` to the node `target` before a drain. It `stops` services for at most `stopSeconds`."""
@@ -509,8 +509,8 @@ class ExpectedServers(TypedDict):
     settings: dict[str, str]
     installingSinceSeconds: float
     setup: dict[str, str]
-    defaults: NotRequired[str]  # not in 0.5.0
-    firewall: NotRequired[bool | None]  # not in 0.5.0
+    defaults: str
+    firewall: bool | None
 
 class ExportView(TypedDict):
     """A Swarm's nodes as groups of hosts. `text` is a spec file in YAML."""
@@ -593,7 +593,7 @@ class GroupSummary(TypedDict):
     role: str
     desired: int
     ready: int
-    stale: NotRequired[bool]  # not in 0.5.0
+    stale: bool
 
 class Image(TypedDict):
     """The name of the built image on the engine."""
@@ -637,7 +637,7 @@ class Inventory(TypedDict):
     size: int
     entries: int
     specials: list[str]
-    journals: list[str] | None
+    journals: list[str]
 
 Keep: TypeAlias = Literal["in-use", "scheduled", "stopped", "workload", "listed", "revision", "service", "helper", "recent-build", "unsaved", "backup", "no-registry", "unknown", "refused"]
 
@@ -686,16 +686,16 @@ class KeyView(TypedDict):
     paused: str
     unprovenSeconds: float
     givenUp: bool
-    stack: NotRequired[str]  # not in 0.1.0
-    stopped: NotRequired[str]  # not in 0.2.0
-    build: NotRequired[str]  # not in 0.2.0
-    previousBuild: NotRequired[str]  # not in 0.2.0
-    schedule: NotRequired[ScheduleView | None]  # not in 0.2.0
-    url: NotRequired[UrlView | None]  # not in 0.3.0
-    urls: NotRequired[list[UrlView]]  # not in 0.4.0
-    commit: NotRequired[str]  # not in 0.3.0
-    imageCommit: NotRequired[str]  # not in 0.6.0
-    deploy: NotRequired[DeployView | None]  # not in 0.6.0
+    stack: str
+    stopped: str
+    build: str
+    previousBuild: str
+    schedule: ScheduleView | None
+    url: UrlView | None
+    urls: list[UrlView]
+    commit: str
+    imageCommit: str
+    deploy: DeployView | None
 
 class LeaderView(TypedDict):
     """The leadership, as the responding `server` sees it.
@@ -716,8 +716,8 @@ class LeaderView(TypedDict):
     storeAgeSeconds: float | None
     storeError: str
     leaderError: str
-    build: NotRequired[str]  # not in 0.3.0
-    settings: NotRequired[str]  # not in 0.3.0
+    build: str
+    settings: str
 
 class Link(TypedDict):
     """A link to the web page. The URL contains the key."""
@@ -755,8 +755,8 @@ class LongFreeze(TypedDict):
     sizeBytes: int
     fileCount: int
     copiedBytes: int
-    folderCount: NotRequired[int]  # not in 0.7.0
-    copiedCount: NotRequired[int]  # not in 0.7.0
+    folderCount: int
+    copiedCount: int
 
 class LostEvents(TypedDict):
     """A range of lost events: those between the numbers `after` and `next`, exclusive, are no longer available."""
@@ -799,12 +799,12 @@ class MemberView(TypedDict):
     next: str
     nextInSeconds: float
     nextAtSeconds: float
-    nodeId: NotRequired[str]  # not in 0.1.0
-    nodeAddress: NotRequired[str]  # not in 0.1.0
-    availability: NotRequired[str]  # not in 0.1.0
-    machine: NotRequired[str]  # not in 0.1.0
-    image: NotRequired[str]  # not in 0.1.0
-    build: NotRequired[str]  # not in 0.2.0
+    nodeId: str
+    nodeAddress: str
+    availability: str
+    machine: str
+    image: str
+    build: str
 
 class NamedRecord(TypedDict):
     """A build of the service whose `name` is `STACK/SERVICE`."""
@@ -820,7 +820,7 @@ class NodeChangeView(TypedDict):
     node: NodeView
     changed: bool
     effects: list[DrainEffectView]
-    moves: NotRequired[list[DrainMove]]  # not in 0.2.0
+    moves: list[DrainMove]
 
 class NodeCleaningView(TypedDict):
     """The images of one node, oldest first. If `error` is set, the node was not cleaned, or only in part.
@@ -840,8 +840,8 @@ class NodeCleaningView(TypedDict):
     diskBefore: DiskUse | None
     diskAfter: DiskUse | None
     diskError: str
-    buildCacheBytes: NotRequired[int | None]  # not in 0.5.0
-    diskAgeSeconds: NotRequired[float]  # not in 0.6.0
+    buildCacheBytes: int | None
+    diskAgeSeconds: float
 
 class NodeListView(TypedDict):
     """The nodes of all reachable Swarms. `errors` has a message for each cluster whose nodes are unknown."""
@@ -860,8 +860,8 @@ class NodeOutage(TypedDict):
     detail: str
     needsForce: bool
     leavesData: bool
-    losesFiles: NotRequired[bool]  # not in 0.3.0
-    isBrief: NotRequired[bool]  # not in 0.4.0
+    losesFiles: bool
+    isBrief: bool
 
 NodeProgress: TypeAlias = Literal["pending", "begun", "done", "skipped"]
 
@@ -893,7 +893,7 @@ class NodeSummary(TypedDict):
     memory: int
     memoryReserved: int
     memoryUsed: int | None
-    disk: NotRequired[DiskSummary | None]  # not in 0.3.0
+    disk: DiskSummary | None
 
 class NodeView(TypedDict):
     """A Swarm node. `name` is its hostname. `state` is ready, down, unknown or disconnected.
@@ -942,9 +942,9 @@ class OldCopy(TypedDict):
     nodeId: str
     sinceSeconds: float
     isWhole: bool
-    isUnsaved: NotRequired[bool]  # not in 0.6.0
-    snapshot: NotRequired[str]  # not in 0.6.0
-    image: NotRequired[str]  # not in 0.6.0
+    isUnsaved: bool
+    snapshot: str
+    image: str
 
 class Outage(TypedDict):
     """A time in which a domain was seen to be down, planned or not. `reason` has its longest error and its causes.
@@ -981,9 +981,9 @@ class Overview(TypedDict):
     nodes: list[NodeSummary]
     services: list[ServiceSummary]
     replicas: list[ReplicaSummary]
-    unmanaged: NotRequired[list[UnmanagedStackView]]  # not in 0.2.0
-    uses: NotRequired[list[ServiceUse]]  # not in 0.3.0
-    stacks: NotRequired[list[StackSummary]]  # not in 0.3.0
+    unmanaged: list[UnmanagedStackView]
+    uses: list[ServiceUse]
+    stacks: list[StackSummary]
 
 class OverviewChange(TypedDict):
     """The items that are new or changed since the previous version, each in full, and those that were removed."""
@@ -1031,22 +1031,22 @@ class PlanView(TypedDict):
     `nextRunsSeconds` are the next three. If there are any, `timezone` is the zone in which the schedule is read, and
     `scheduleInWords` is as `inWords` in ScheduleView."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
+    remarks: list[Remark]
     notes: list[str]
     key: str
     change: str
     actions: list[ActionView]
-    changed: NotRequired[list[str]]  # not in 0.1.0
-    fields: NotRequired[list[FieldView]]  # not in 0.1.0
-    effects: NotRequired[list[EffectView]]  # not in 0.1.0
-    stack: NotRequired[StackPlanView | None]  # not in 0.1.0
-    generation: NotRequired[int]  # not in 0.1.0
-    restores: NotRequired[int]  # not in 0.1.0
-    positions: NotRequired[list[PositionView]]  # not in 0.1.0
-    nextRunSeconds: NotRequired[float]  # not in 0.2.0
-    nextRunsSeconds: NotRequired[list[float]]  # not in 0.3.0
-    timezone: NotRequired[str]  # not in 0.7.0
-    scheduleInWords: NotRequired[str]  # not in 0.7.0
+    changed: list[str]
+    fields: list[FieldView]
+    effects: list[EffectView]
+    stack: StackPlanView | None
+    generation: int
+    restores: int
+    positions: list[PositionView]
+    nextRunSeconds: float
+    nextRunsSeconds: list[float]
+    timezone: str
+    scheduleInWords: str
 
 class PositionView(TypedDict):
     """A line in one of the request's files, counted from 1."""
@@ -1095,13 +1095,13 @@ class ProblemView(TypedDict):
     command: str
     services: list[str]
     nodes: list[str]
-    remedy: NotRequired[Remedy | None]  # not in 0.3.0
-    routine: NotRequired[bool]  # not in 0.3.0
-    domains: NotRequired[list[str]]  # not in 0.4.0
-    suspects: NotRequired[list[Suspect]]  # not in 0.6.0
-    partOf: NotRequired[str]  # not in 0.6.0
-    outage: NotRequired[str]  # not in 0.6.0
-    effects: NotRequired[list[str]]  # not in 0.6.0
+    remedy: Remedy | None
+    routine: bool
+    domains: list[str]
+    suspects: list[Suspect]
+    partOf: str
+    outage: str
+    effects: list[str]
 
 Proof: TypeAlias = Literal["files restored", "verified"]
 
@@ -1138,11 +1138,11 @@ class RebuildView(TypedDict):
     restores: list[str]
     gaps: list[str]
     notes: list[str]
-    ran: NotRequired[dict[str, dict[str, str]]]  # not in 0.5.0
-    differences: NotRequired[list[str]]  # not in 0.5.0
-    lackingBuilds: NotRequired[list[str]]  # not in 0.5.0
-    blocked: NotRequired[dict[str, str]]  # not in 0.5.0
-    withoutBuilds: NotRequired[dict[str, str]]  # not in 0.7.0
+    ran: dict[str, dict[str, str]]
+    differences: list[str]
+    lackingBuilds: list[str]
+    blocked: dict[str, str]
+    withoutBuilds: dict[str, str]
 
 class ReceiverAnswer(TypedDict):
     """The result of one attempt to reach a receiver. Its texts hold no part of the URL.
@@ -1169,7 +1169,7 @@ class Remark(TypedDict):
 
     text: str
     severity: Severity
-    isRoutine: NotRequired[bool]  # not in 0.6.0
+    isRoutine: bool
 
 class Remedy(TypedDict):
     """An advised change for programs: `action` is rollback, retry, resume, start or activate.
@@ -1241,8 +1241,8 @@ class RequestsView(TypedDict):
     cause: str
     downMinutes: int
     turnedAway: int | None
-    abandoned: NotRequired[int]  # not in 0.7.0
-    overCap: NotRequired[int]  # not in 0.7.0
+    abandoned: int
+    overCap: int
 
 class RevisionView(TypedDict):
     """One entry of the history, which lists the newest first.
@@ -1266,12 +1266,12 @@ class RevisionView(TypedDict):
     why: str
     changed: list[str]
     automatic: bool
-    result: NotRequired[str]  # not in 0.1.0
-    image: NotRequired[str]  # not in 0.1.0
-    restorable: NotRequired[bool]  # not in 0.1.0
-    restores: NotRequired[int]  # not in 0.5.0
-    person: NotRequired[str]  # not in 0.6.0
-    commits: NotRequired[list[str]]  # not in 0.6.0
+    result: str
+    image: str
+    restorable: bool
+    restores: int
+    person: str
+    commits: list[str]
 
 class Revocation(TypedDict):
     """A revoked name.
@@ -1339,9 +1339,9 @@ class RoundPlan(TypedDict):
     nodes: list[RoundNode]
     warnings: list[str]
     obstacles: list[str]
-    urls: NotRequired[list[UrlView]]  # not in 0.4.0
-    domainOutages: NotRequired[list[DomainOutage]]  # not in 0.4.0
-    proxyNodes: NotRequired[list[str]]  # not in 0.4.0
+    urls: list[UrlView]
+    domainOutages: list[DomainOutage]
+    proxyNodes: list[str]
 
 RoundState: TypeAlias = Literal["running", "stopped", "succeeded", "cancelled"]
 
@@ -1385,7 +1385,7 @@ class RunPlanView(TypedDict):
     `containers` is 0 for one on each node. `refusal` says why the run would be refused, or is empty. `needsSharing`:
     `shareVolumes` overrules that refusal."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.6.0
+    remarks: list[Remark]
     notes: list[str]
     workload: str
     cluster: str
@@ -1419,7 +1419,7 @@ class ScheduleView(TypedDict):
     suspended: str
     active: int
     last: Run | None
-    inWords: NotRequired[str]  # not in 0.5.0
+    inWords: str
 
 class ServiceFieldsView(TypedDict):
     """The image and count of a service, by its name in the stack file. `count` is null for a global service, and for a
@@ -1444,11 +1444,11 @@ class ServicePlanView(TypedDict):
     replicas: int
     restarts: int
     note: str
-    nextRunSeconds: NotRequired[float]  # not in 0.2.0
-    nextRunsSeconds: NotRequired[list[float]]  # not in 0.3.0
-    failedIn: NotRequired[int]  # not in 0.4.0
-    timezone: NotRequired[str]  # not in 0.7.0
-    scheduleInWords: NotRequired[str]  # not in 0.7.0
+    nextRunSeconds: float
+    nextRunsSeconds: list[float]
+    failedIn: int
+    timezone: str
+    scheduleInWords: str
 
 class ServiceSummary(TypedDict):
     """A workload. `id` is its name. `mode` is replicated, global or job.
@@ -1468,15 +1468,15 @@ class ServiceSummary(TypedDict):
     generation: int
     previousImage: str
     stack: str
-    stopped: NotRequired[str]  # not in 0.2.0
-    build: NotRequired[str]  # not in 0.2.0
-    previousBuild: NotRequired[str]  # not in 0.2.0
-    schedule: NotRequired[ScheduleView | None]  # not in 0.2.0
-    url: NotRequired[UrlView | None]  # not in 0.3.0
-    cpusLimit: NotRequired[float]  # not in 0.3.0
-    memoryLimit: NotRequired[int]  # not in 0.3.0
-    stale: NotRequired[bool]  # not in 0.5.0
-    imageCommit: NotRequired[str]  # not in 0.6.0
+    stopped: str
+    build: str
+    previousBuild: str
+    schedule: ScheduleView | None
+    url: UrlView | None
+    cpusLimit: float
+    memoryLimit: int
+    stale: bool
+    imageCommit: str
 
 class ServiceUse(TypedDict):
     """The cores and bytes that the service `id` uses: in total, and as the most of any one replica.
@@ -1504,7 +1504,7 @@ class Session(TypedDict):
     version: str
     shared: bool
     servers: list[str]
-    installation: NotRequired[str]  # not in 0.4.0
+    installation: str
 
 class SessionFailed(TypedDict):
     """The last message of a WebSocket session that has failed. `error` and `reason` are as in a Problem."""
@@ -1529,7 +1529,7 @@ class SetView(TypedDict):
     proof: Proof | None
     provenSeconds: float
     restoreSeconds: float
-    uploadedBytes: NotRequired[int | None]  # not in 0.6.0
+    uploadedBytes: int | None
 
 Severity: TypeAlias = Literal["note", "warning", "blocked"]
 
@@ -1544,8 +1544,8 @@ class SnapshotView(TypedDict):
     repository: str
     purpose: Literal["backup", "saved", "dump"]
     sizeBytes: int | None
-    stack: NotRequired[str]  # not in 0.3.0
-    oldNode: NotRequired[str]  # not in 0.6.0
+    stack: str
+    oldNode: str
 
 class SourcePause(TypedDict):
     """A pause of the source. Deploys that have begun go on."""
@@ -1557,7 +1557,7 @@ class SourcePause(TypedDict):
 class SourcePlanView(TypedDict):
     """The effects of a sync of `commit`. `hold` is the reason why none of them would happen, or empty."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
+    remarks: list[Remark]
     notes: list[str]
     branch: str
     commit: CommitInfo
@@ -1570,7 +1570,7 @@ class SourceStackPlan(TypedDict):
 
     `plan` is null unless the stack is deployed or removed, or its deploy is blocked by a risk."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
+    remarks: list[Remark]
     notes: list[str]
     name: str
     action: SyncAction
@@ -1586,7 +1586,7 @@ class SourceStackView(TypedDict):
     state: SyncState
     commit: str
     detail: str
-    warnings: NotRequired[list[str]]  # not in 0.4.0
+    warnings: list[str]
 
 SourceState: TypeAlias = Literal["syncing", "synced", "failed", "unreachable", "paused"]
 
@@ -1627,7 +1627,7 @@ class StackBackupAges(TypedDict):
     dump: BackupAge | None
     files: BackupAge | None
     unsaved: list[str]
-    miss: NotRequired[str]  # not in 0.7.0
+    miss: str
 
 class StackBackupSummary(TypedDict):
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
@@ -1660,7 +1660,7 @@ class StackBackupsView(TypedDict):
     errors: list[str]
     notes: list[str]
     policy: str
-    dumps: NotRequired[list[SetView]]  # not in 0.5.0
+    dumps: list[SetView]
 
 class StackDeployResult(TypedDict):
     """The stored change, and `warnings` about the files, such as ignored keys."""
@@ -1683,11 +1683,11 @@ class StackPartView(TypedDict):
     sizeBytes: int | None
     savedSnapshot: str
     nodeId: str
-    recipe: NotRequired[str]  # not in 0.4.0
-    contents: NotRequired[Contents | None]  # not in 0.4.0
-    image: NotRequired[str]  # not in 0.4.0
-    setId: NotRequired[str]  # not in 0.7.0
-    setSeconds: NotRequired[float]  # not in 0.7.0
+    recipe: str
+    contents: Contents | None
+    image: str
+    setId: str
+    setSeconds: float
 
 class StackPlanResult(TypedDict):
     """The plan, and `warnings` about the files, such as ignored keys."""
@@ -1700,15 +1700,15 @@ class StackPlanView(TypedDict):
     returns to, or 0. `plainEngine`: the cluster is not a Swarm. `unreachable`: the cluster did not respond, so the
     restarts are unknown. `backsUp`: the stack is backed up before the deploy starts."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
+    remarks: list[Remark]
     notes: list[str]
     services: list[ServicePlanView]
     objects: list[ObjectPlanView]
     totals: StackTotalsView
     restores: int
     plainEngine: bool
-    unreachable: NotRequired[bool]  # not in 0.2.0
-    backsUp: NotRequired[bool]  # not in 0.3.0
+    unreachable: bool
+    backsUp: bool
 
 class StackRecordsView(TypedDict):
     """The build records of a stack. `onServers`: the installation's folder has none of its own.
@@ -1739,10 +1739,10 @@ class StackServiceView(TypedDict):
     image: str
     endpoints: list[str]
     replicas: list[MemberView]
-    build: NotRequired[str]  # not in 0.2.0
-    previousBuild: NotRequired[str]  # not in 0.2.0
-    url: NotRequired[UrlView | None]  # not in 0.4.0
-    imageCommit: NotRequired[str]  # not in 0.6.0
+    build: str
+    previousBuild: str
+    url: UrlView | None
+    imageCommit: str
 
 StackStep: TypeAlias = Literal["queued", "dump", "fetch", "copy", "load", "verify", "finish", "prepare", "volumes", "init", "save", "seal", "builds", "abort", "clean", "done"]
 
@@ -1806,15 +1806,15 @@ class StackTransfer(TypedDict):
     failedStep: StackStep | None
     warning: str
     undo: list[str]
-    sourceStack: NotRequired[str]  # not in 0.4.0
-    lock: NotRequired[str]  # not in 0.4.0
-    givesWay: NotRequired[bool]  # not in 0.4.0
-    dumpsOnly: NotRequired[bool]  # not in 0.5.0
-    selected: NotRequired[list[str]]  # not in 0.5.0
-    freezeFault: NotRequired[str]  # not in 0.5.0
-    frozenSeconds: NotRequired[float]  # not in 0.5.0
-    isFrequent: NotRequired[bool]  # not in 0.6.0
-    cause: NotRequired[Cause | None]  # not in 0.6.0
+    sourceStack: str
+    lock: str
+    givesWay: bool
+    dumpsOnly: bool
+    selected: list[str]
+    freezeFault: str
+    frozenSeconds: float
+    isFrequent: bool
+    cause: Cause | None
 
 StackTransferKind: TypeAlias = Literal["backup", "restore", "drill"]
 
@@ -1824,7 +1824,7 @@ class StackTransferPlanView(TypedDict):
     `steps` has a sentence for each. `stops` are the services that it stops, for at most `stopSeconds`; that is 0
     for a restore, which has no such limit. `losses` are the consequences that need `force`, the worst first."""
 
-    remarks: NotRequired[list[Remark]]  # not in 0.5.0
+    remarks: list[Remark]
     notes: list[str]
     kind: StackTransferKind
     stack: str
@@ -1844,9 +1844,9 @@ class Status(TypedDict):
     server: Info
     groups: list[KeyView]
     workloads: list[KeyView]
-    stacks: NotRequired[list[KeyView]]  # not in 0.1.0
-    problems: NotRequired[list[ProblemView]]  # not in 0.1.0
-    backupAges: NotRequired[list[StackBackupAges]]  # not in 0.6.0
+    stacks: list[KeyView]
+    problems: list[ProblemView]
+    backupAges: list[StackBackupAges]
 
 class StatusBody(TypedDict):
     """A workload in the state manager's format. CurrentCount is the number of running containers."""
@@ -1912,15 +1912,15 @@ class Transfer(TypedDict):
     error: str
     failedStep: TransferStep | None
     warning: str
-    stack: NotRequired[str]  # not in 0.3.0
-    lock: NotRequired[str]  # not in 0.4.0
-    freezeFault: NotRequired[str]  # not in 0.5.0
-    frozenSeconds: NotRequired[float]  # not in 0.5.0
-    killed: NotRequired[list[str]]  # not in 0.5.0
-    isOfOldCopy: NotRequired[bool]  # not in 0.6.0
-    reader: NotRequired[CopyReader | None]  # not in 0.6.0
-    longFreeze: NotRequired[LongFreeze | None]  # not in 0.6.0
-    cause: NotRequired[Cause | None]  # not in 0.6.0
+    stack: str
+    lock: str
+    freezeFault: str
+    frozenSeconds: float
+    killed: list[str]
+    isOfOldCopy: bool
+    reader: CopyReader | None
+    longFreeze: LongFreeze | None
+    cause: Cause | None
 
 TransferKind: TypeAlias = Literal["backup", "restore", "move"]
 
@@ -1957,8 +1957,8 @@ class UnmanagedStackView(TypedDict):
     name: str
     cluster: str
     services: int
-    id: NotRequired[str]  # not in 0.2.0
-    command: NotRequired[str]  # not in 0.2.0
+    id: str
+    command: str
 
 UrlFault: TypeAlias = Literal["name", "connection", "certificate", "response"]
 
@@ -1979,7 +1979,7 @@ class UrlView(TypedDict):
     detail: str
     advice: str
     confirmed: bool
-    domains: NotRequired[list[DomainView]]  # not in 0.4.0
+    domains: list[DomainView]
 
 class VolumeChangeView(TypedDict):
     """The plan of a request, which has been carried out unless it was a dry run.
@@ -2020,7 +2020,7 @@ class VolumeListView(TypedDict):
 
     volumes: list[VolumeView]
     errors: list[str]
-    unsaved: NotRequired[list[Gap]]  # not in 0.3.0
+    unsaved: list[Gap]
 
 VolumeState: TypeAlias = Literal["pinned", "not-pinned", "unavailable", "lost", "left-behind", "split", "remote", "local", "unknown"]
 
@@ -2047,9 +2047,9 @@ class VolumeView(TypedDict):
     damage: str
     policy: str
     backupError: str
-    isBackupLost: NotRequired[bool]  # not in 0.3.0
-    stackBackups: NotRequired[StackBackupSummary | None]  # not in 0.3.0
-    isProven: NotRequired[bool]  # not in 0.3.0
+    isBackupLost: bool
+    stackBackups: StackBackupSummary | None
+    isProven: bool
 
 class Wait(TypedDict):
     """A time in which requests waited in the proxies, while a release or restart replaced the service. It is no outage.

@@ -47,7 +47,7 @@ def schedule_facts(schedule: ScheduleView | None) -> list[tuple[str, str]]:
 
 
 def planned_run(change: ChangeView | PlanView | ServicePlanView, what: str = "run") -> str:
-    """The next runs of a plan or a change, if it has a schedule. An older server sends one or none, and no zone.
+    """The next runs of a plan or a change, if it has a schedule.
 
     The times are local, so they do not show in which zone the schedule is read. A terminal gets only the schedule in
     words, if it has any.

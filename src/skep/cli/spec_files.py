@@ -182,14 +182,12 @@ def post_files(client: Client, path: str, body: Mapping[str, object], *, returns
     """Send an apply, plan or check request. A stack needs more room than other specs. `returns` is as in `Client`."""
     if not _has_stack(body):
         return client.post(path, body, FILES_TIMEOUT_S, returns=returns)
-    from skep.cli.sender import post_by_hand  # noqa: PLC0415 - the stack reader's types
+    from skep.cli.sender import sent_by_hand  # noqa: PLC0415 - the stack reader's types
     from skep.cli.stack_reader import root_of, warn_about_plans, with_lines  # noqa: PLC0415 - the stack reader
 
     root = None if path == "/v1/check" else root_of(_files_of(body))
     try:
-        results: Answer = post_by_hand(
-            lambda sent: client.post(f"{path}?large=true", sent, FILES_TIMEOUT_S, returns=returns), body, root
-        )
+        results = client.post(f"{path}?large=true", {**body, **sent_by_hand(root)}, FILES_TIMEOUT_S, returns=returns)
     except ServerRefusalError as refusal:
         if not refusal.faults:
             raise

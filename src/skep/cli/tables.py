@@ -231,7 +231,7 @@ def _replicas(stack: KeyView) -> str:
 
 
 def builds(view: KeyView | StackServiceView) -> str:
-    """The builds that a workload's replicas run. An older server reports none."""
+    """The builds that a workload's replicas run."""
     previous = view.get("previousBuild")
     return ", ".join(filter(None, (view.get("build"), previous and f"{previous} (old)")))
 
@@ -258,8 +258,8 @@ BY_KIND = {"group": GROUPS, "workload": WORKLOADS, "stack": STACKS}
 
 
 def objects(status: Status) -> list[KeyView]:
-    """All objects in a response of /v1/status. An older server has no stacks."""
-    return [*status["groups"], *status.get("stacks", ()), *status["workloads"]]
+    """All objects in a response of /v1/status."""
+    return [*status["groups"], *status["stacks"], *status["workloads"]]
 
 
 def detail_text(view: KeyView, state: str, results: str) -> str:
@@ -305,7 +305,7 @@ def _has_only_url(view: KeyView | StackServiceView) -> bool:
 
 
 def url_text(url: UrlView | None) -> str:
-    """A service's URL with its last result. Older servers report none."""
+    """A service's URL with its last result."""
     if not url:
         return ""
     if any(domain.state == "held" for domain in domains_of(url)):
@@ -315,14 +315,14 @@ def url_text(url: UrlView | None) -> str:
 
 
 def _has_completed(view: KeyView) -> bool:
-    """Whether a workload is Ready because all its replicas have ended. Older servers do not count them."""
+    """Whether a workload is Ready because all its replicas have ended."""
     is_ready = view["kind"] == "workload" and state_of(view).word == "Ready"
-    return is_ready and 0 < view["desired"] <= view.get("completed", 0)
+    return is_ready and 0 < view["desired"] <= view["completed"]
 
 
 def _unavailable(member: MemberView) -> str:
-    """The availability of the member's node, unless it is active. Older servers do not report it."""
-    word = member.get("availability", "")
+    """The availability of the member's node, unless it is active."""
+    word = member["availability"]
     return "" if word == "active" else word
 
 
@@ -530,8 +530,8 @@ def history_lines(table: Table) -> list[str]:
 
 
 def revision_labels(revision: RevisionView) -> tuple[str, str]:
-    """A revision's cells in the columns LABELS. An older server reports neither."""
-    return plain(",".join(revision.get("commits", ()))), plain(revision.get("person", ""))
+    """A revision's cells in the columns LABELS."""
+    return plain(",".join(revision["commits"])), plain(revision["person"])
 
 
 def events(found: Iterable[Event]) -> Table:

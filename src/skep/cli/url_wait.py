@@ -138,7 +138,7 @@ def _unseen(url: UrlView) -> list[str]:
 
 
 def _urls(view: KeyView, views: Mapping[str, KeyView]) -> list[UrlView]:
-    """The URLs of the object's workloads that should run. An older server reports none."""
+    """The URLs of the object's workloads that should run."""
     names = [member["id"] for member in view["members"] if member["life"] != "orphaned"]
     workloads = [views.get(f"workload/{name}") for name in names] if view["kind"] == "stack" else [view]
     running = (workload for workload in workloads if workload and workload["desired"] and not _is_held(workload))

@@ -51,7 +51,7 @@ def volumes(found: Sequence[VolumeView]) -> Table:
 
 
 def _volume_row(volume: VolumeView) -> tuple[str, ...]:
-    """The cells of one volume. An older server sends neither a size nor a backup."""
+    """The cells of one volume."""
     if volume.get("backupSeconds"):
         backup = age(max(0, time.time() - volume["backupSeconds"]))
     elif volume.get("isBackupLost"):
@@ -177,7 +177,7 @@ def _saved_text(snapshot: SnapshotView, moved_to: Mapping[str, str]) -> str:
 
 
 def sets(found: Sequence[SetView]) -> Table:
-    """A line for each set of a stack. An older server does not send the uploaded bytes."""
+    """A line for each set of a stack."""
     rows = tuple(
         (
             short_id(view["id"]),
@@ -219,7 +219,7 @@ def parts_text(view: SetView) -> str:
 
 
 def contents_lines(transfer: StackTransfer) -> Iterator[str]:
-    """Say what a restore or drill has found in each dump. An older server sends no contents."""
+    """Say what a restore or drill has found in each dump."""
     for part in transfer["parts"]:
         if found := part.get("contents"):
             contents = Contents(found["databases"], found["tables"], found["rows"], tuple(found["names"]))
@@ -273,7 +273,7 @@ def _stack_transfer_row(transfer: StackTransfer) -> tuple[str, ...]:
 
 
 def freeze_text(transfer: AnyTransfer) -> str:
-    """Describe a backup's longest freeze, such as `frozen for 1.2s`. Empty without one, and from an older server."""
+    """Describe a backup's longest freeze, such as `frozen for 1.2s`. Empty without one."""
     frozen_s = transfer.get("frozenSeconds")
     return f"frozen for {duration_text(round(frozen_s, 2))}" if frozen_s else ""
 

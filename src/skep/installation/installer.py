@@ -1,7 +1,14 @@
-"""Runs `skep install`: locks and examines the hosts, plans, asks, and hands the steps to `steps.py`."""
+"""Runs `skep install`: locks and examines the hosts, plans, asks, and hands the steps to `steps.py`.
+
+Only a server with this program knows what a stack's file means, and has all guards of its data. If none responds yet,
+as in an upgrade, a first pass changes only the hosts. A second pass then plans the stacks, and asks again.
+"""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
 
 from skep.installation.folder import Folder
 from skep.installation.hosts.host import on_each_host
@@ -12,16 +19,28 @@ from skep.installation.visit import HostVisit
 from skep.installation.wanted import wanted_by
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.host_obstacles import HostObstacles
+from skep.model.host_platform import Platform
 from skep.model.installation import HostState
 from skep.planner.installation.firewall import data_paths, lacks_routes
 from skep.planner.installation.obstacles import hosts_to_ask, obstacle_notes, obstacle_refusals, port_claims
 from skep.planner.installation.refusals import refusals, running_site_refusal
-from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, plan_install
+from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, leads, plan_install
 from skep.planner.installation.survey import Consent, InstallationSurvey, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, short_plan, shortfalls
+from skep.specs.endpoints import SshTarget
 
 SETTLE_S = 40.0
 """After the loss of a leader, the Swarm's election and skep's own take up to 35 s together."""
+
+_STACKS_LATER = (
+    "skep cannot show the stacks yet, because only servers with this skep can plan them. "
+    "It plans them after the steps above, and asks again if one would change."
+)
+_ONLY_HOSTS = "the servers are up to date, but no stack was deployed"
+_OTHER_LEADER = (
+    "no stack was deployed, because the leading server does not run this skep. If its host was skipped, make another "
+    "server the leader with `skep leader take`. Then run `skep install` again"
+)
 
 
 class Installer:
@@ -42,6 +61,7 @@ class Installer:
         )
         self._targets = self._visit.targets
         self._states = self._visit.states
+        self._is_second_pass = False
 
     async def run(self) -> bool:
         """Install the folder, and return whether there was work to do.
@@ -54,15 +74,63 @@ class Installer:
             obstacles = await self._obstacles(hosts_to_ask(survey, claims))
             if reasons := [*refusals(survey), *obstacle_refusals(survey, claims, obstacles)]:
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
-            plan, preview, builds = await self._plan(survey, obstacle_notes(survey, obstacles))
-            faults = list(shortfalls(survey, plan))
-            try:
-                plan = await self._carry_out(survey, plan, preview, builds)
-            except SkepError as error:
-                faults.insert(0, str(error))
-        if faults:
-            raise RejectedError("\n".join(faults))
+            notes = [*obstacle_notes(survey, obstacles)]
+            if not self._lacks_planner(survey):
+                return await self._install(survey, notes)
+            if upgraded := await self._install_servers(survey, notes):
+                self._is_second_pass = True
+                await self._install(upgraded, ())
+            return True
+
+    async def _install(self, survey: InstallationSurvey, notes: Iterable[str]) -> bool:
+        """Plan all of the folder, carry that out, and return whether there was work to do."""
+        plan, preview, builds = await self._plan(survey, notes)
+        with _naming_shortfalls(survey, plan):
+            plan = await self._carry_out(survey, plan, preview, builds)
+        _refuse_shortfalls(survey, plan)
         return bool(plan.steps) or survey.rebuilds or (self._is_dry and not preview.is_settled)
+
+    # --- The first of two passes
+
+    def _lacks_planner(self, survey: InstallationSurvey) -> bool:
+        """Whether the stacks must wait for a leader with this program.
+
+        A new Swarm runs no stack yet, and without a quorum an install only repairs servers.
+        """
+        if survey.founds or survey.rebuilds or not survey.has_quorum:
+            return False
+        servers = [self._states[address] for address in answering(survey)]
+        if not servers or any(host.setup is None or host.setup.build != survey.wanted.build for host in servers):
+            return True
+        return not (any(map(leads, servers)) or self._outside.leader.has_this_version(self._answering(survey)))
+
+    async def _install_servers(self, survey: InstallationSurvey, notes: Iterable[str]) -> InstallationSurvey | None:
+        """Plan and run only the steps on the hosts. Returns the hosts' new state, or None after a dry run."""
+        self._refuse_new_defaults("the servers do not run this skep yet")
+        leader = self._outside.leader
+        preview = leader.preview_machines(self._answering(survey), survey.skipped, self._targets)
+        preview = replace(preview, sections={**preview.sections, "Stacks": [_STACKS_LATER]})
+        plan = self._plan_steps(survey, preview, has_builds=False)
+        self._show(survey, plan, preview, BuildPlan(), notes)
+        with _naming_shortfalls(survey, plan):
+            archives = self._pack(plan)
+            if not self._is_dry:
+                self._confirm(plan)
+                await self._runner(survey, plan, archives, preview).run()
+                upgraded = await self._examine_changed()
+                if self._lacks_planner(upgraded):
+                    raise RejectedError(_OTHER_LEADER)
+                leader.record_servers(self._answering(upgraded), _digests(survey, plan))
+                return upgraded
+        _refuse_shortfalls(survey, plan)
+        return None
+
+    async def _examine_changed(self) -> InstallationSurvey:
+        """Examine the hosts again, after steps that have also changed the folder's marker."""
+        program = self._outside.program
+        self._wanted = wanted_by(self._folder, self._settings, program.version, program.build)
+        await self._visit.examine_again()
+        return await self._settled()
 
     # --- The hosts
 
@@ -74,6 +142,9 @@ class Installer:
         hosts = self._survey().listed
         if self._wanted.firewall.is_on and lacks_routes(hosts):
             await self._visit.examine_again(data_paths(hosts))
+        return await self._settled()
+
+    async def _settled(self) -> InstallationSurvey:
         clock = asyncio.get_running_loop()
         deadline_s = clock.time() + SETTLE_S
         while not self._survey().is_settled and clock.time() < deadline_s:
@@ -112,6 +183,9 @@ class Installer:
         is_stamped = state.stamp is not None and state.stamp.installation == self._wanted.stamp.installation
         return is_stamped or state.address in self._wanted.listed
 
+    def _answering(self, survey: InstallationSurvey) -> list[SshTarget]:
+        return [self._targets[address] for address in answering(survey)]
+
     async def _obstacles(self, asked: list[str]) -> dict[str, HostObstacles]:
         """Ask these hosts whether anything is in the way."""
         found: dict[str, HostObstacles] = {}
@@ -130,33 +204,40 @@ class Installer:
         The leader can judge the groups only if it has this program, and can log in to all hosts.
         """
         plan = plan_install(survey)
-        if plan.is_partial and self._consent.new_defaults:
-            raise RefusedError(
-                "the Swarm has no quorum, so no plan can name the restarts. "
-                "Run `skep install` without --new-defaults first.\nNothing was changed."
-            )
+        if plan.is_partial:
+            self._refuse_new_defaults("the Swarm has no quorum")
         preview = Preview()
         builds = BuildPlan()
         if survey.rebuilds:
             self._outside.leader.expect_rebuild(survey.listed)
         if not plan.is_partial:
-            servers = [self._targets[address] for address in answering(survey)]
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)  # no key and no server is about to change
             preview = self._outside.leader.preview(
-                servers, survey.skipped, self._targets, is_final=is_final, is_new=survey.founds
+                self._answering(survey), survey.skipped, self._targets, is_final=is_final, is_new=survey.founds
             )
             builds = await self._plan_builds(survey, preview)
             plan = self._plan_steps(survey, preview, has_builds=bool(builds.builder))
+        self._show(survey, plan, preview, builds, notes)
+        return plan, preview, builds
+
+    def _refuse_new_defaults(self, cause: str) -> None:
+        """Raise RefusedError if the install would switch the defaults, which cannot be undone, without a plan."""
+        if self._consent.new_defaults:
+            advice = "Run `skep install` without --new-defaults first."
+            raise RefusedError(f"{cause}, so no plan can name the restarts. {advice}\nNothing was changed.")
+
+    def _show(
+        self, survey: InstallationSurvey, plan: InstallPlan, preview: Preview, builds: BuildPlan, notes: Iterable[str]
+    ) -> None:
+        """Print a plan, unless --restore would change a running site. The first pass has given the hosts' notes."""
         if self._consent.restore and not survey.rebuilds and plan.steps:
             raise RefusedError(f"{running_site_refusal(survey)}\nNothing was changed.")
         has_other_work = preview.machines_differ or preview.content_differs or bool(builds.builder)
         hosts = {"Hosts": plan_lines(survey, plan, has_other_work=has_other_work)}
         if self._outside.is_short:
             hosts = short_plan(survey, plan) or hosts
-        self._outside.console.show(
-            {**hosts, "Builds": builds.lines, **preview.sections}, [*plan_notes(survey, plan), *notes]
-        )
-        return plan, preview, builds
+        notes = [] if self._is_second_pass else [*plan_notes(survey, plan), *notes]
+        self._outside.console.show({**hosts, "Builds": builds.lines, **preview.sections}, notes)
 
     def _plan_steps(self, survey: InstallationSurvey, preview: Preview, *, has_builds: bool) -> InstallPlan:
         """The steps on the hosts. Any change gets a stamp, also one that needs no other step."""
@@ -188,34 +269,49 @@ class Installer:
         it was carried out: an unchanged build needs no stamp, which would outdate all other copies of the folder.
         """
         outside = self._outside
-        platforms = {platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}
-        archives = {}
-        for platform in sorted(platforms):
-            outside.console.progress("", f"packing skep for {platform}")
-            archives[platform] = outside.program.fetch(platform)
+        archives = self._pack(plan)
         if self._is_dry:
             return plan
-        if plan.steps:
-            outside.console.confirm()
+        self._confirm(plan)
         preview.write_records()
         builds_first = bool(builds.builder) and self._states[builds.builder].has_engine
         if builds_first and not await self._build(builds):
             plan = self._plan_steps(survey, preview, has_builds=False)
-        steps = StepRunner(
-            self._folder, self._settings, outside, survey, plan, self._visit.hosts, self._targets, archives, preview
-        )
+        steps = self._runner(survey, plan, archives, preview)
         await steps.run()
         if not builds_first:
             await self._build(builds)
         if not plan.is_partial:
             managers = addresses(survey.managers)
             servers = dict.fromkeys(address for address in (*answering(survey), *managers) if address in managers)
-            digests = {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
+            digests = _digests(survey, plan)
             targets = [self._targets[address] for address in servers]
             await self._deliver(lambda: outside.leader.deliver(targets, survey.skipped, digests, steps.require_lock))
             if survey.rebuilds:
                 await steps.end_rebuild()
         return plan
+
+    def _pack(self, plan: InstallPlan) -> dict[Platform, Path]:
+        """The program for each platform that gets an upload."""
+        archives = {}
+        for platform in sorted({platform_of(self._states[address]) for address in plan.hosts_of(Act.UPLOAD)}):
+            self._outside.console.progress("", f"packing skep for {platform}")
+            archives[platform] = self._outside.program.fetch(platform)
+        return archives
+
+    def _confirm(self, plan: InstallPlan) -> None:
+        if plan.steps and self._is_second_pass:
+            self._outside.console.confirm(_ONLY_HOSTS)
+        elif plan.steps:
+            self._outside.console.confirm()
+
+    def _runner(
+        self, survey: InstallationSurvey, plan: InstallPlan, archives: Mapping[Platform, Path], preview: Preview
+    ) -> StepRunner:
+        hosts = self._visit.hosts
+        return StepRunner(
+            self._folder, self._settings, self._outside, survey, plan, hosts, self._targets, archives, preview
+        )
 
     async def _deliver(self, deliver: Callable[[], None]) -> None:
         """Run the leader's delivery, and repeat it after any builds that it asks for."""
@@ -225,3 +321,22 @@ class Installer:
             assert self._outside.build_lacking is not None
             await self._outside.build_lacking(lacking.images)
             await self._deliver(deliver)
+
+
+def _digests(survey: InstallationSurvey, plan: InstallPlan) -> dict[str, str]:
+    """The digest of the settings that each manager's server has after the plan, by address."""
+    return {address: survey.setup(address, plan.store).settings for address in survey.wanted.managers}
+
+
+@contextmanager
+def _naming_shortfalls(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[None]:
+    """Add the work that the plan leaves undone to an error of the block."""
+    try:
+        yield
+    except SkepError as error:
+        raise RejectedError("\n".join([str(error), *shortfalls(survey, plan)])) from error
+
+
+def _refuse_shortfalls(survey: InstallationSurvey, plan: InstallPlan) -> None:
+    if undone := [*shortfalls(survey, plan)]:
+        raise RejectedError("\n".join(undone))

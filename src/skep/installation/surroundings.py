@@ -94,6 +94,17 @@ class Leader(Protocol):
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
 
+    def has_this_version(self, servers: Sequence[SshTarget]) -> bool:
+        """Whether the leader was seen to have this version of skep."""
+
+    def preview_machines(
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+    ) -> Preview:
+        """Like `preview`, but only for the groups. The servers may have any earlier version."""
+
+    def record_servers(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+        """Name the expected servers as `deliver` does, and change nothing else."""
+
     def preview(
         self,
         servers: Sequence[SshTarget],

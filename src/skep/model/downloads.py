@@ -31,14 +31,13 @@ class Inventory:
     entries: the number of files, folders and links below a folder.
     specials: the relative paths of a folder's first sockets, pipes and devices. They are no part of the download.
     journals: the suffixes of a file's journals that are not empty. The client gets each with a download of its own.
-        None if the server has not looked for them, as up to 0.7.0.
     """
 
     folder: bool = False
     size: int = 0
     entries: int = 0
     specials: tuple[str, ...] = ()
-    journals: tuple[str, ...] | None = None
+    journals: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

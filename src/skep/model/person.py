@@ -5,7 +5,7 @@ from urllib.parse import quote, unquote
 from skep.model.user_text import plain
 
 PERSON_HEADER = "skep-person"
-"""The request header with the name. Older servers ignore it, whereas they would refuse a field of the body."""
+"""The request header with the name."""
 
 PERSON_MAX = 64
 

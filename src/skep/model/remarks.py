@@ -31,7 +31,7 @@ class Remark:
 
     @classmethod
     def parse(cls, note: str) -> Self:
-        """Read an entry of `notes`. Servers before 0.6 send no `remarks`."""
+        """Read an entry of `notes`."""
         warning = WARNING.read(note)
         return cls.warning(warning["text"]) if warning else cls(note)
 
@@ -42,7 +42,7 @@ class Remark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remarked:
-    """The base of the views that have remarks. `notes` repeats them as the plain texts that older clients read."""
+    """The base of the views that have remarks. `notes` repeats them as plain texts."""
 
     remarks: tuple[Remark, ...] = ()
     notes: tuple[str, ...] = field(init=False)

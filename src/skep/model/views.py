@@ -547,11 +547,10 @@ class ApplyOptions:
     """A plan accepts policies for these repositories, which an install is about to add to the settings."""
     sender: Sender | None = None
 
-    def road_of(self, stack: str) -> Road:
-        """The road by which the request brings this stack. Installs before 0.6 send only its mark."""
-        if self.sender:
-            return self.sender.road
-        return Road.INSTALL if stack in self.marks else Road.BY_HAND
+    @property
+    def road(self) -> Road:
+        """The road by which the request has come."""
+        return self.sender.road if self.sender else Road.BY_HAND
 
 
 PLAIN = ApplyOptions()

@@ -36,14 +36,12 @@ class VolumeUse:
     """A volume of a stack, by its full name. `mount` is like `db:/var/lib/mysql`. It may be unknown.
 
     path: the `./path` that the volume stands for, if any.
-    node: part of the stored format. Only servers of 0.5 read it.
     """
 
     volume: str
     stack: str
     mount: str = ""
     path: str = ""
-    node: str = ""
 
     @property
     def key(self) -> str:

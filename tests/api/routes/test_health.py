@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from skep import __version__
 from skep.api.routes.metrics import MetricsSample, exposition
 from skep.model.errors import UnavailableError
 from skep.model.requests import RequestTotals
@@ -61,7 +62,7 @@ def test_metrics_tell_what_each_key_wants_and_has(server: Running, front: FrontD
     assert ("skep_observation_age_seconds", frozenset({("kind", "group"), ("name", "workers")})) not in samples
     assert _value(samples, "skep_condition", **web, type="Progressing") == 1
     assert _value(samples, "skep_condition", **web, type="Available") == 0
-    assert _value(samples, "skep_build_info", version="0.1.0", controller="default") == 1
+    assert _value(samples, "skep_build_info", version=__version__, controller="default") == 1
     assert _value(samples, "process_resident_memory_bytes") > 1e6
 
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from skep import __version__
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -30,7 +31,7 @@ def test_status_says_who_answers_and_shows_every_key_in_camel_case(server: Runni
     assert status == 200
     assert body["server"] == {
         "controller": "default",
-        "version": "0.1.0",
+        "version": __version__,
         "engine": "unix:///var/run/docker.sock",
         "stateDir": "/var/lib/skep",
         "pid": 4711,

@@ -82,6 +82,8 @@ class Site:
         self._managed: set[str] = set()
         self.kill_at: int | None = None
         self.agrees, self.output, self.expected = True, "", dict[str, str]()
+        self.questions = 0
+        self.declined_question = 0
         self.is_rebuild, self.is_settled = False, True
         self.source: SourceOptions | None = None
         self.firewall = FirewallOptions()
@@ -108,6 +110,7 @@ class Site:
     def install(self, *, kill_at: int | None = None, is_dry: bool = False, **consent: bool) -> bool:
         self.points, self.kill_at, self.output = [], kill_at, ""
         self.is_rebuild = False
+        self.questions = 0
         self.network.changes.clear()
         outside = Surroundings(
             self.connect, self, self, Program(self.version, self.build, self.fetch), "ann", self.builder, self.workloads
@@ -126,11 +129,12 @@ class Site:
         yield {address: self.hosts[target.host] for address, target in targets.items()}
 
     def show(self, sections: Mapping[str, Sequence[str]], notes: Sequence[str]) -> None:
-        self.output = "\n".join(itertools.chain(*sections.values(), notes))
+        self.output = "\n".join(filter(None, itertools.chain([self.output], *sections.values(), notes)))
 
-    def confirm(self) -> None:
-        if not self.agrees:
-            raise RefusedError("nothing was changed")
+    def confirm(self, otherwise: str = "nothing was changed") -> None:
+        self.questions += 1
+        if not self.agrees or self.questions == self.declined_question:
+            raise RefusedError(otherwise)
 
     def progress(self, address: str, text: str) -> None:
         assert not text.startswith("warning"), "the next report would erase it"
@@ -248,8 +252,22 @@ class Site:
     def preview(
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], **_: bool
     ) -> Preview:
+        if servers and not self.is_rebuild:
+            assert self._leader(servers).state.setup.build == self.build, "an old server plans the stacks"
         machines_differ = not servers or self._groups(skipped) != self.applied
         return Preview({}, machines_differ, self.stack != self.deployed, self.is_settled)
+
+    def has_this_version(self, servers: Sequence[SshTarget]) -> bool:
+        return self._leader(servers).state.setup.build == self.build
+
+    def preview_machines(
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+    ) -> Preview:
+        return Preview({}, not servers or self._groups(skipped) != self.applied)
+
+    def record_servers(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+        self._leader(servers)
+        self.expected = dict(digests)
 
     def begin_login(self, server: SshTarget) -> None:
         pass
@@ -292,7 +310,7 @@ class Site:
     ) -> None:
         self.point("", "deliver", "before")
         require_lock()
-        self._leader(servers)
+        assert self._leader(servers).state.setup.build == self.build or self.is_rebuild, "an old server deploys"
         self.expected, self.deployed = dict(digests), self.stack
 
     # --- The result

@@ -65,11 +65,21 @@ def test_a_dry_run_a_no_and_a_missing_buildx_build_and_change_nothing() -> None:
 def test_a_failed_build_changes_no_running_site() -> None:
     site = installed()
     site.builder = FailingBuilder()
-    site.build = "second"
+    site.settings = {"resync_s": 9}
     site.stack = "shop:2"
     with pytest.raises(RejectedError, match="the build failed"):
         site.install()
     assert site.deployed == "shop:1" and not site.network.changes
+
+
+def test_an_upgrade_builds_with_the_new_servers() -> None:
+    site = installed()
+    site.builder = FailingBuilder()
+    site.build = "second"
+    site.stack = "shop:2"
+    with pytest.raises(RejectedError, match="the build failed"):
+        site.install()
+    assert (site.deployed, site.hosts[A].state.setup.build) == ("shop:1", "second")
 
 
 def test_bare_hosts_build_once_they_have_docker() -> None:

@@ -348,16 +348,6 @@ def test_a_stack_is_planned_in_full_before_its_repository_exists(laptop: Laptop)
         laptop.install()
 
 
-def test_a_plan_that_an_older_server_refuses_says_what_follows(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> None:
-    def post_to_older(route: str, body: dict[str, Any], *more: Any, **_: Any) -> Any:
-        return post(route, {name.replace("newRep", "older.newRep"): value for name, value in body.items()}, *more)
-
-    post = laptop.post
-    monkeypatch.setattr(laptop, "post", post_to_older)
-    laptop.write("shop", top={"x-skep": {"backup": {"to": "new"}}})
-    assert "they cannot show its changes. skep prints them during the deploy, and does not ask again" in laptop.plan()
-
-
 def test_a_skipped_stack_stays_due_and_is_not_called_missing(
     laptop: Laptop, capsys: pytest.CaptureFixture[str]
 ) -> None:

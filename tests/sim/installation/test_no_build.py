@@ -14,7 +14,6 @@ from skep.cli.install.builds import builds_of
 from skep.cli.install.deploy import exchange_for
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.install.stacks.plan import plan_stacks
 from skep.installation.builds.builder import keys_digest
 from skep.installation.server_settings import has_records_on_servers
 from skep.model.build_record import BuildRecord, image_of
@@ -226,19 +225,6 @@ def test_a_rollback_after_the_plan_is_not_undone(shop: Shop) -> None:
     with pytest.raises(CommandError, match="which it does not run"):
         command.deliver(lambda: None)
     assert shop.state("web") == ("one", "first")
-
-
-@pytest.mark.slow
-def test_an_older_server_plans_without_the_origin_of_builds(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> None:
-    post = laptop.post
-
-    def refuse_field(path: str, body: dict[str, Any], timeout_s: float, **_: Any) -> Any:
-        sender = {key: "unknown" if key == "builds" else value for key, value in body["sender"].items()}
-        return post(path, body | {"sender": sender}, timeout_s)
-
-    monkeypatch.setattr(laptop, "post", refuse_field)
-    laptop.write("shop")
-    assert "1 service created" in str(plan_stacks(laptop, laptop.read(), StackOptions(builds_again=True)).lines)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.model.engine import Volume
@@ -255,25 +255,6 @@ def test_a_blocked_pull_names_a_command_that_pulls(roads: Roads) -> None:
         pull()
     assert warnings(roads.accept(Result(False, str(blocked.value))), "loses the files")
     pull()
-
-
-def test_an_older_server_plans_and_an_older_install_is_blocked(roads: Roads, monkeypatch: pytest.MonkeyPatch) -> None:
-    roads.start(Road.INSTALL, ON_16)
-    post = roads.laptop.post
-
-    def post_without_sender(route: str, body: Any, *more: Any, **_: Any) -> Any:
-        if "sender" in body and "marks" not in body:
-            fault = {"message": "unknown field", "path": "sender", "file": "", "line": 0}
-            raise ServerRefusalError(422, {"faults": [fault]})
-        results = post(route, {key: value for key, value in body.items() if key != "sender"}, *more)
-        for result in results:
-            del result["remarks"], result["stack"]["remarks"]
-        return results
-
-    monkeypatch.setattr(roads.laptop, "post", post_without_sender)
-    blocked = roads.send(Road.INSTALL, ON_17)
-    assert warnings(roads.laptop.plan(), UNREADABLE)
-    assert warnings(roads.accept(blocked), UNREADABLE)
 
 
 def test_a_push_blocks_a_volume_that_may_leave_a_stack_with_errors(roads: Roads) -> None:

@@ -141,6 +141,45 @@ def test_an_upgrade_checks_backs_up_and_ends_with_the_leader() -> None:
     assert order[3:] == [("back_up", B), ("switch", A), ("switch", C), ("switch", B)]
 
 
+@pytest.mark.parametrize(("stack", "questions"), [("shop:1", 1), ("shop:2", 2)])
+def test_an_upgrade_asks_again_if_a_stack_would_change(stack: str, questions: int) -> None:
+    site = upgraded(installed())
+    site.stack = stack
+    assert site.install()
+    assert site.questions == questions
+    site.check_installed()
+
+
+def test_a_no_to_the_stacks_leaves_the_servers_upgraded_and_expected() -> None:
+    site = upgraded(installed())
+    site.declined_question = 2
+    assert failure(site) == "the servers are up to date, but no stack was deployed"
+    assert site.deployed == "shop:1"
+    assert {address: site.hosts[address].state.setup.settings for address in (A, B, C)} == site.expected
+
+
+def test_a_dry_run_before_an_upgrade_cannot_show_the_stacks() -> None:
+    site = upgraded(installed())
+    assert site.install(is_dry=True)
+    assert "cannot show the stacks yet" in site.output
+    assert not site.network.changes
+
+
+def test_new_defaults_wait_for_the_upgrade() -> None:
+    assert "without --new-defaults first" in refusal(upgraded(installed()), new_defaults=True)
+
+
+def test_a_skipped_leader_with_the_old_program_plans_no_stack() -> None:
+    site = upgraded(installed())
+    site.network.leader = B
+    site.hosts[B].refuses_logins = True
+    assert "`skep leader take`" in failure(site)
+    assert (site.deployed, site.hosts[A].state.setup.build) == ("shop:1", "second")
+    site.network.leader = A
+    assert failure(site).startswith(f"skipped {B}")
+    assert site.deployed == "shop:2"
+
+
 def test_a_broken_upgrade_touches_one_follower_which_goes_back() -> None:
     site = upgraded(installed())
     site.network.broken.add("second")

@@ -99,9 +99,8 @@ def delete(
         "files": read_specs(names, StackFlags(stack), names_only=True),
         "cascade": cascade,
         "orphan": orphan,
+        "dissolve": dissolve,
     }
-    if dissolve:  # older servers refuse the field
-        body["dissolve"] = True
     if dry_run:
         plans = client.post("/v1/delete/plan", with_reason(body, why, if_generation), returns=list[PlanView])
         report_plans(plans, form, NOTHING_TO_DELETE)

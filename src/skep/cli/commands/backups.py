@@ -31,10 +31,7 @@ def backup(client: Client, name: str, during: str | None, node: str | None, **op
       skep volume backup shop_data --to offsite --dry-run
       skep volume backup shop_data --node worker-2 --wait
     """
-    fields = {"during": during}
-    if node:  # an older server would refuse the field
-        fields["node"] = node
-    _transfer(client, name, "backup", fields, **options)
+    _transfer(client, name, "backup", {"during": during, "node": node}, **options)
 
 
 def restore(

@@ -76,7 +76,7 @@ def _summary(node: NodeCleaningView, dry_run: bool) -> Iterator[str]:
 def _removals(node: NodeCleaningView) -> Iterator[str]:
     if count := len(node["removed"]):
         yield f"{count} of {_images(count + len(node['kept']))} ({_freed(node)})"
-    cache_bytes = node.get("buildCacheBytes", 0)  # an older server prunes none
+    cache_bytes = node["buildCacheBytes"]
     if cache_bytes is None:
         yield "any unused build cache"
     elif cache_bytes:

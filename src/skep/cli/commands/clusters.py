@@ -90,7 +90,7 @@ def cluster_export(client: Client, name: str | None) -> None:
 
 
 def _nodes(client: Client, cluster: str = "") -> NodeListView:
-    """List the nodes. A refusal, as from an older server, becomes an error in the list."""
+    """List the nodes. A refusal becomes an error in the list."""
     try:
         return client.get(f"/v1/nodes?cluster={quoted(cluster)}", returns=NodeListView)
     except ServerRefusalError as refusal:

@@ -29,11 +29,6 @@ if TYPE_CHECKING:
 SILENCE_S = 90.0
 """The longest silence of the server, which sends several heartbeats in this time."""
 
-_UNKNOWN_JOURNALS = (
-    "this SQLite file may lack rows, because the server is too old to look for its -wal or -journal. "
-    "Download its folder instead"
-)
-
 
 def download(
     client: Client, name: str, source: str, target: str, at: Mapping[str, object] | None, repository: str
@@ -61,9 +56,7 @@ def download(
     try:
         with _exit_on_signals(), download_target.staged(Path(target)) as partial:
             started, warnings = _receive(client, name, start, partial)
-            if started.inventory.journals is None and download_target.is_sqlite(partial) and ":" in source:
-                warnings.append(_UNKNOWN_JOURNALS)
-            journals = started.inventory.journals or ()
+            journals = started.inventory.journals
             for suffix in journals:
                 request = _journal_request(source, suffix, started, repository)
                 _receive(client, name, request, download_target.beside(partial, suffix))

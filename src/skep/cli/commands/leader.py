@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Literal, TypedDict
 
 from skep.cli.client import TIMEOUT_S, Client
-from skep.cli.errors import CommandError, ServerRefusalError, unreachable
+from skep.cli.errors import CommandError, unreachable
 from skep.cli.output import Table, age, emit, plain, show
 from skep.cli.responses import LeaderView
 
@@ -76,15 +76,10 @@ def _choice(view: _Server) -> str:
 def _ask(client: Client, *, takes: bool = False, timeout_s: float = TIMEOUT_S) -> _Server:
     """One server's view of the leadership. With `takes`, it first becomes the leader."""
     client.on_stale = lambda _: None  # the table says more
-    try:
-        if takes:
-            view = client.post("/v1/leader/take", returns=LeaderView)
-        else:
-            view = client.get("/v1/leader", timeout_s, returns=LeaderView)
-    except ServerRefusalError as error:
-        if error.status == 404:
-            raise CommandError(f"the server at {client.path} is too old for `skep leader`: upgrade it") from error
-        raise
+    if takes:
+        view = client.post("/v1/leader/take", returns=LeaderView)
+    else:
+        view = client.get("/v1/leader", timeout_s, returns=LeaderView)
     reached: _Reached = {"url": str(client.path), **view, "error": ""}
     return reached
 

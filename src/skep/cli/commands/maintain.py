@@ -142,7 +142,7 @@ def _start(client: Client, path: str, options: _Options, form: str) -> Round | N
 
 
 def _domain_lines(plan: RoundPlan) -> Iterator[str]:
-    """Whether each domain answers now, and when it will be down. An older server reports no domains."""
+    """Whether each domain answers now, and when it will be down."""
     if not plan.get("urls"):
         return
     yield from (*lines_of(domains_at(plan["urls"])), "")

@@ -129,9 +129,7 @@ def _path(name: str, action: str) -> str:
 def _request_drain(
     client: Client, name: str, body: dict[str, object], repository: str, *, move_data: bool
 ) -> NodeChangeView:
-    """Request the drain or its plan. An older server refuses the fields of --move-data, so they are sent only if
-    needed.
-    """
+    """Request the drain or its plan."""
     if repository and not move_data:
         raise CommandError("--to is used only with --move-data")
     if not move_data:
@@ -142,8 +140,8 @@ def _request_drain(
 
 
 def _show_plan(change: NodeChangeView) -> None:
-    """Print the moves of volumes and the effects on services. An older server reports no moves."""
-    if moves := change.get("moves"):
+    """Print the moves of volumes and the effects on services."""
+    if moves := change["moves"]:
         notes = (plain(f"{move['volumes'][0]}: {note}") for move in moves for note in move["notes"])
         say(*show_whole(_moves_table(moves), "STOPS"), *notes, "")
     if change["effects"]:

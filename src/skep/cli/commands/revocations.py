@@ -75,8 +75,6 @@ def _post(client: Client, name: str, installation: Folder | None) -> Revocation:
             ) from error
         if installation and is_new:
             record_revocation(installation, name, is_revoked=False)
-        if status == 404:
-            raise CommandError("nothing was revoked, because the server is too old: upgrade all servers") from error
         raise
 
 

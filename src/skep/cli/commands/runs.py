@@ -126,9 +126,8 @@ def _start(
         "why": why,
         "shareVolumes": share_volumes,
         "timeoutSeconds": timeout_s,
+        "replacesEntrypoint": replaces_entrypoint,
     }
-    if replaces_entrypoint:  # an older server refuses the field
-        body["replacesEntrypoint"] = True
     if dry_run:
         plan = client.post(f"{_runs_path(name)}/plan", body, returns=RunPlanView)
         emit(plan, form, lambda: _plan_lines(plan))

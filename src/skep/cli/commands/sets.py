@@ -72,13 +72,15 @@ def restore(
       skep stack restore shop --node worker-3 --yes --wait
       skep stack restore shop-copy --stack shop --at 2d --wait
     """
-    fields = {**_source(at), "node": node, "force": confirmed, "noSave": no_save}
-    if source_stack:  # an older server refuses the field
-        fields["sourceStack"] = source_stack.removeprefix("stack/")
-    if selected:
-        fields["services"] = list(selected)
-    if any_version:
-        fields["anyVersion"] = True
+    fields = {
+        **_source(at),
+        "node": node,
+        "force": confirmed,
+        "noSave": no_save,
+        "sourceStack": (source_stack or "").removeprefix("stack/"),
+        "services": list(selected),
+        "anyVersion": any_version,
+    }
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
 
 

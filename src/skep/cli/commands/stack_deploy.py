@@ -7,18 +7,12 @@ from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
 from skep.cli.client import Client
-from skep.cli.errors import CommandError, is_refused_for
 from skep.cli.output import emit, plain, tell
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.cli.values import split_commas
 from skep.cli.wait import check_detach
 from skep.system.folders import expanded
-
-_UNKNOWN_DATABASE = (
-    "the server is older than this skep, and does not know the stack's x-skep.database. Nothing was changed. "
-    "Upgrade the server first: in an installation, run `skep install`"
-)
 
 
 class _Container(TypedDict):
@@ -76,18 +70,11 @@ def deploy(
     """
     check_detach(detach, wait)
     file = read_stack(split_commas(names), StackFlags(name, **flags), client=client)
-    body: dict[str, object] = {"files": [file]}
-    if no_backup:  # an older server refuses the field
-        body["noBackup"] = True
+    body: dict[str, object] = {"files": [file], "noBackup": no_backup}
     if with_registry_auth:
         stack: _StackDocument = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}
-    try:
-        apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
-    except CommandError as error:
-        if is_refused_for(error, ".Options.Database"):  # the reader has checked the value
-            raise CommandError(_UNKNOWN_DATABASE) from error
-        raise
+    apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)
 
 
 def _logins(stack: _StackDocument) -> dict[str, str]:

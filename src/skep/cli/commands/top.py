@@ -6,7 +6,6 @@ from shutil import get_terminal_size
 
 from skep.cli import responses
 from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.output import emit, print_data
 from skep.cli.top.screen import complete_frame
 from skep.cli.top.session import Session
@@ -32,17 +31,6 @@ def top(client: Client, once: bool, form: str) -> None:
       skep top --once
       skep top -o json
     """
-    try:
-        _show(client, once, form)
-    except ServerRefusalError as error:
-        if error.status == 404:
-            raise CommandError(
-                f"the server at {client.path} is too old for `skep top`: upgrade and restart it"
-            ) from error
-        raise
-
-
-def _show(client: Client, once: bool, form: str) -> None:
     is_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
     if form != "table":
         emit(client.get("/v1/overview", returns=responses.Overview), form, list)

@@ -11,7 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from skep.cli.client import TIMEOUT_S, Client
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.errors import CommandError
 from skep.cli.output import emit, flush
 from skep.cli.responses import Link
 from skep.system.folders import home_or_root
@@ -46,12 +46,7 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
         raise CommandError(f"the users of {client.path} are not known here: pass a user ID or `any` to --user")
     uid = _link_uid(user, remote_uid, viewer=viewer)
     body = {"role": "viewer" if viewer else "admin", "uid": uid, "rotate": rotate}
-    try:
-        link = client.post("/v1/web/link", body, returns=Link)
-    except ServerRefusalError as error:
-        if error.status == 404:
-            raise CommandError("the running server is too old for the web page: restart `skep serve`") from error
-        raise
+    link = client.post("/v1/web/link", body, returns=Link)
     emit(link, form, lambda: [link["url"]])
     flush()
     if rotate:

@@ -76,13 +76,13 @@ def loadable_builds(client: Client, cluster: str) -> set[str]:
         views = client.get(_path(cluster), returns=BuildsView)["builds"]
     except CommandError:
         return set()
-    return {view["image"] for view in views if view.get("repository") and view["state"] != "missing"}
+    return {view["image"] for view in views if view["repository"] and view["state"] != "missing"}
 
 
 def copies_of(client: Client, cluster: str, images: Collection[str]) -> list[BuildCopyView]:
-    """The finished copies of these builds. An older or a new leader knows none."""
+    """The finished copies of these builds. A new leader knows none."""
     views = client.get(_path(cluster), COPIES_TIMEOUT_S, returns=BuildsView)["builds"]
-    return [copy for view in views if view["image"] in images for copy in view.get("copies", ())]
+    return [copy for view in views if view["image"] in images for copy in view["copies"]]
 
 
 def copy_builds(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:
@@ -109,8 +109,12 @@ def copy_builds(client: Client, cluster: str, builds: Sequence[ServiceBuild]) ->
 def _announce(client: Client, cluster: str, builds: Sequence[ServiceBuild]) -> None:
     """Send each build with its source and commit. A URL is left out, since it may have a token."""
     announced = [
-        {"image": build.image, "source": build.context if is_path(build.context) else "", "commit": build.record.commit}
-        | ({"dirty": True} if build.record.dirty else {})  # older servers refuse the field
+        {
+            "image": build.image,
+            "source": build.context if is_path(build.context) else "",
+            "commit": build.record.commit,
+            "dirty": build.record.dirty,
+        }
         for build in builds
         if build.record
     ]

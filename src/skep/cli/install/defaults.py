@@ -45,7 +45,10 @@ class DefaultsSwitch:
 
 
 def installed_defaults(client: Client) -> str | None:
-    """The name of the defaults that the last install has recorded, or None if that is unknown."""
+    """The name of the defaults that the last install has recorded, or None if that is unknown.
+
+    An upgrade asks the old server, which before 0.6 has no such field.
+    """
     try:
         expected = client.get(SERVERS_PATH, returns=ExpectedServers)
     except CommandError:

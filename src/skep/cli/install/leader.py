@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from skep import __version__
 from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
@@ -14,13 +15,15 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
-from skep.cli.install.servers import announce_install, expect_servers, is_recorded, store_revocations
+from skep.cli.install.servers import SERVERS_PATH, announce_install, expect_servers, is_recorded, store_revocations
 from skep.cli.install.short.new_stacks import InstallSteps, summed_up
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import SAMPLES_HEADING, StacksPlan, plan_stacks
-from skep.cli.output import plain
+from skep.cli.output import plain, say
+from skep.cli.polling import poll
+from skep.cli.responses import ExpectedServers
 from skep.installation.ignored import files_of
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import LackingBuildsError, Preview
@@ -32,6 +35,8 @@ from skep.specs.endpoints import SshTarget
 
 if TYPE_CHECKING:  # only a rebuild waits for its imports
     from skep.cli.install.rebuild import Rebuilder
+
+_UNPLANNED_GROUPS = "apply machines.yaml"
 
 
 @dataclass
@@ -69,7 +74,9 @@ class ApiLeader:
         self.logins.begin(server)
 
     def _client(self, servers: Sequence[SshTarget]) -> Client:
-        return self.logins.client(servers)
+        client = self.logins.client(servers)
+        client.warns_of_version = False  # the plan names the upgrade
+        return client
 
     def take_stacks(self, stacks: Sequence[FolderStack]) -> None:
         """Deploy these stacks, which differ from the planned ones only in the tags of their builds."""
@@ -85,6 +92,42 @@ class ApiLeader:
         assert self.rebuilder
         self._rebuild_plan = self.rebuilder.preview(hosts)
 
+    def has_this_version(self, servers: Sequence[SshTarget]) -> bool:
+        client = self._client(servers)
+        next(poll(client, lambda: client.get(SERVERS_PATH), say))
+        return client.server_version == __version__
+
+    def preview_machines(
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+    ) -> Preview:
+        client = self._client(servers) if servers else None
+        groups = self._plan_groups(client, skipped, known, is_final=False)
+        self.switch.is_due(installed_defaults(client) if client else None)  # refuses dropped defaults
+        return Preview({"Groups": groups}, machines_differ=bool(groups), files=files_of(self.stacks))
+
+    def _plan_groups(
+        self, client: Client | None, skipped: Collection[str], known: Collection[str], *, is_final: bool
+    ) -> list[str]:
+        """The lines for the groups that would change."""
+        self._unchecked = known if self.options.adopt and not client else ()
+        if client is None:
+            return [_UNPLANNED_GROUPS]
+        if self.options.adopt:
+            self.machines.await_names(client, known)
+        try:
+            if not self.options.adopt:
+                self.machines.check_names(client, known)
+            return self.machines.plan(client, skipped)
+        except CommandError as error:
+            if is_final and not is_outage(error):
+                raise
+            return [_UNPLANNED_GROUPS]
+
+    def record_servers(self, servers: Sequence[SshTarget], digests: Mapping[str, str]) -> None:
+        client = self._client(servers)
+        setup = next(poll(client, lambda: client.get(SERVERS_PATH, returns=ExpectedServers), say))["setup"]
+        expect_servers(client, self.build, digests, setup, "", firewall=self.settings.firewall.is_on)
+
     def preview(
         self,
         servers: Sequence[SshTarget],
@@ -96,18 +139,7 @@ class ApiLeader:
     ) -> Preview:
         client = self._client(servers) if servers else None
         self._previewed_by = client
-        groups = ["apply machines.yaml"]
-        self._unchecked = known if self.options.adopt and not client else ()
-        if client and self.options.adopt:
-            self.machines.await_names(client, known)
-        try:
-            if client and not self.options.adopt:
-                self.machines.check_names(client, known)
-            if client:
-                groups = self.machines.plan(client, skipped)
-        except CommandError as error:
-            if is_final and not is_outage(error):
-                raise
+        groups = self._plan_groups(client, skipped, known, is_final=is_final)
         if self.exchange and not (is_new or self._rebuild_plan):
             self.exchange.fetch_if_possible(client)
             self.take_stacks(self.exchange.stacks())
@@ -190,7 +222,7 @@ class ApiLeader:
         def expect(setup: Mapping[str, str]) -> None:
             require_lock()
             expect_servers(
-                client, self.build, digests, setup, self.switch.defaults, firewall=self.settings.firewall.is_on
+                client, self.build, digests, setup, self.switch.defaults.name, firewall=self.settings.firewall.is_on
             )
 
         require_lock()

@@ -257,7 +257,7 @@ class Rebuilder:
         plan = next(poll(client, lambda: client.post(f"{PATH}?large=true", body, DELIVERY_S, returns=RebuildView), say))
         if lacking := set(plan["lackingBuilds"]) - self._requested_builds:
             self._requested_builds |= lacking
-            self._without_builds = plan.get("withoutBuilds", {})  # an older server sends none
+            self._without_builds = plan["withoutBuilds"]
             raise LackingBuildsError(lacking)
         self._blocked |= plan["blocked"]
         blocked = self._blocked.keys() & due

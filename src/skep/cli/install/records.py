@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -85,15 +86,14 @@ class RecordExchange:
         _with_retries(client, lambda: self._fetch(client))
 
     def fetch_if_possible(self, client: Client | None) -> None:
-        """Like `fetch`, for the plan of an install, which may first have to repair or upgrade the servers."""
+        """Like `fetch`, for the plan of an install, which may first have to start or repair the servers.
+
+        After an error, the plan says that the builds are not known yet.
+        """
         self.records.are_known = not self.records.on_servers
-        if client is None:
-            return
-        try:
-            self._fetch(client)
-        except CommandError:
-            if self.records.on_servers:  # the file shows an older server's plan best, and `fetch` drops it again
-                self.records.take(read_records(self.secrets.folder))
+        if client:
+            with suppress(CommandError):
+                self._fetch(client)
 
     def _fetch(self, client: Client) -> None:
         folder = self.secrets.folder

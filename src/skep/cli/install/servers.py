@@ -11,7 +11,7 @@ from skep.cli.errors import CommandError
 from skep.cli.output import say
 from skep.cli.polling import poll
 from skep.cli.responses import ExpectedServers, PauseView, Revocation
-from skep.model.defaults import Defaults
+from skep.model.defaults import DefaultsName
 
 SERVERS_PATH = "/v1/installation/servers"
 REVOCATIONS = "/v1/revocations"
@@ -33,20 +33,17 @@ def expect_servers(
     build: str,
     digests: Mapping[str, str],
     setup: Mapping[str, str],
-    defaults: Defaults,
+    defaults: DefaultsName,
     *,
     firewall: bool | None,
 ) -> None:
     """Record the build and the settings that the servers should run. Nothing is stored if they are unchanged.
 
     `digests` are those of the settings of all managers, by address. `setup` has the digests of the folder's
-    machines.yaml and skep.toml, or is empty. `defaults` and `firewall` are the folder's.
+    machines.yaml and skep.toml, or is empty. `defaults` and `firewall` are the folder's. Empty `defaults` leave the
+    recorded ones.
     """
-    body: dict[str, object] = {"build": build, "settings": dict(digests), **({"setup": dict(setup)} if setup else {})}
-    if defaults.name:
-        body["defaults"] = defaults.name
-    if firewall is not None:
-        body["firewall"] = firewall
+    body = {"build": build, "settings": dict(digests), "setup": dict(setup), "defaults": defaults, "firewall": firewall}
     next(poll(client, lambda: client.post(SERVERS_PATH, body), say))
 
 

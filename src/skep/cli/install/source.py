@@ -48,7 +48,7 @@ _GOES_ON = (
 
 
 def source_of(client: Client) -> SourceView | None:
-    """The source's view. None if the server has no source, or is too old for one."""
+    """The source's view. None if the server has no source."""
     try:
         return client.get(PATH, returns=SourceView)
     except ServerRefusalError as refusal:

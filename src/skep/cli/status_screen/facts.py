@@ -35,10 +35,10 @@ class Facts:
 
     @property
     def problems(self) -> Sequence[ProblemView]:
-        """All problems, with their parts. An older server reports none."""
-        return self.status.get("problems", ())
+        """All problems, with their parts."""
+        return self.status["problems"]
 
     @property
     def backup_ages(self) -> Sequence[StackBackupAges]:
-        """The ages of each stack's backups. An older server reports none."""
-        return self.status.get("backupAges", ())
+        """The ages of each stack's backups."""
+        return self.status["backupAges"]

@@ -4,7 +4,6 @@ from skep.cli.output import INDENT, Table, plain
 from skep.cli.responses import UnmanagedStackView
 from skep.cli.status_screen.facts import Facts
 from skep.installation.selection import site_command
-from skep.model.adoption import adopt_command
 
 HEADING = "Not managed by skep. To adopt a stack, run its command with its file:"
 
@@ -25,5 +24,5 @@ def unmanaged_commands(facts: Facts) -> list[str]:
 
 
 def _command(stack: UnmanagedStackView) -> str:
-    """The command that adopts the stack. A server of 0.2.0 sends none, and may have several clusters."""
-    return site_command(stack.get("command") or adopt_command(stack["name"], stack["cluster"]))
+    """The command that adopts the stack."""
+    return site_command(stack["command"])

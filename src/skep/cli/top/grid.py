@@ -290,7 +290,7 @@ def _figures(resource: Resource, node: NodeResources, width: int) -> Line:
 def _image(service: ServiceSummary) -> str:
     """The image without its registry, and its build. A rollout shows as `web:1 → 2`, or `web:1 5d41402 → 7d79303`."""
     old, new = (image.partition("@")[0].rpartition("/")[2] for image in (service["previousImage"], service["image"]))
-    builds = [service.get("previousBuild", "")[:7], service.get("build", "")[:7]]  # an older server reports none
+    builds = [service["previousBuild"][:7], service["build"][:7]]
     if old:
         return f"{old} → {new.removeprefix(old.partition(':')[0] + ':')} {builds[1]}".rstrip()
     return f"{new} {' → '.join(filter(None, builds))}".rstrip()

@@ -250,10 +250,10 @@ _LISTS: Final = ("clusters", "groups", "uses", "nodes", "services", "unmanaged",
 
 
 def _as_change(message: responses.Overview | OverviewChange) -> OverviewChange:
-    """The message with all lists of a change. A snapshot removes nothing, and an older server lacks some lists."""
+    """The message with all lists of a change. A snapshot removes nothing."""
     empty: dict[str, object] = {name: [] for name in _LISTS}
     removed = cast(OverviewChange, message).get("removed", {})
-    return cast(OverviewChange, {**empty, **message, "removed": {**empty, **removed}})
+    return cast(OverviewChange, {**message, "removed": {**empty, **removed}})
 
 
 def _id_order(item: _Identified) -> Order:

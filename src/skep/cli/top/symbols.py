@@ -109,8 +109,8 @@ RESULT_STYLES = {"succeeded": GREEN, "failed": f"{RED} {BOLD}"}
 
 def idle_note(service: ServiceSummary, now_s: float) -> Line:
     """Why a service has no replicas: its schedule with the last result and the next run, or its stop."""
-    if not (schedule := service.get("schedule")):  # an older server knows neither
-        return [(GREY, f"stopped {service['stopped']}")] if service.get("stopped") else []
+    if not (schedule := service["schedule"]):
+        return [(GREY, f"stopped {service['stopped']}")] if service["stopped"] else []
     last = schedule["last"]
     next_s = schedule["nextSeconds"]
     result: Line = [(GREY, "no runs yet")]
@@ -193,7 +193,7 @@ class Resource:
 
     def of_service(self, service: ServiceSummary, use: ServiceUse | None) -> Line:
         """The most that one of the service's replicas uses, and its limit: `200M/512M`."""
-        limit = service.get(self.limit_key, 0)  # an older server reports none
+        limit = service[self.limit_key]
         used = GREY, "-"
         if use:
             style = _percent(use[self.use_max_key], limit)[0] if limit else ""
@@ -242,7 +242,7 @@ RESOURCES = (CPU, MEMORY)
 
 def disk_figures(node: NodeSummary, width: int) -> Line:
     """The node's disk use as `41%, 12GiB free`, or only the level if that does not fit."""
-    if not (disk := node.get("disk")):  # an older server reports none
+    if not (disk := node["disk"]):
         return [(GREY, "-")]
     level = _percent(disk["percent"], 100)
     rest = " of inodes" if disk["ofInodes"] else f", {size_text(disk['freeBytes'])} free"

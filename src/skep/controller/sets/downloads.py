@@ -152,8 +152,8 @@ class Downloads:
 
 
 def _journal_notes(request: DownloadRequest, inventory: Inventory) -> list[str]:
-    """A note for each journal of an SQLite file. It also warns a client of 0.7.0, which saves only the file."""
+    """A note for each journal of an SQLite file."""
     return [
         f"a part of this database is in {request.path}{suffix}. Open or move the file only with its {suffix} beside it"
-        for suffix in inventory.journals or ()
+        for suffix in inventory.journals
     ]

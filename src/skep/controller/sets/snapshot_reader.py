@@ -83,7 +83,7 @@ class SnapshotReader:
         if kind not in ("", "file", "dir"):
             raise RefusedError(f"the backup has a {kind} at this path. Name a file or a folder")
         if kind == "dir":
-            return Inventory(True, size, count, tuple(specials), journals=())
+            return Inventory(True, size, count, tuple(specials))
         return Inventory(size=size, journals=tuple(journals)) if kind else None
 
     def content(self, snapshot: str, path: str, inventory: Inventory) -> AsyncGenerator[bytes]:

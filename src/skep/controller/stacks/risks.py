@@ -94,7 +94,7 @@ class StackRisks:
             *failed_image_risks(survey.spec, survey.before, outdated, survey.site),
         ]
         if survey.rollback is None and survey.changes_rules():
-            risks.append(rules_risk(survey.spec, options.road_of(survey.spec.name)))
+            risks.append(rules_risk(survey.spec, options.road))
         return risks
 
     async def _next_image(self, survey: StackSurvey, options: ApplyOptions, spec: WorkloadSpec) -> str:
@@ -161,7 +161,7 @@ class StackRisks:
         mounts = self.data.mounts
         pruned = survey.pruned()
         changed = {*_changed_services(survey), *pruned}
-        is_push = options.road_of(survey.spec.name) is Road.PUSH
+        is_push = options.road is Road.PUSH
         may_move = is_push or options.resolve
         guarded = {spec.name for spec in survey.workloads if unsaved_of(spec) == "block"}
         guarded = guarded if may_move or survey.spec.resolve_image == "always" else guarded & changed
@@ -200,7 +200,7 @@ class StackRisks:
 
 
 def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:
-    road = Road.RECOVERY if survey.rollback else options.road_of(survey.spec.name)
+    road = Road.RECOVERY if survey.rollback else options.road
     return Acceptance(
         road,
         adopts=bool(survey.unmanaged()),

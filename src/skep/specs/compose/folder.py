@@ -143,14 +143,9 @@ def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
 
     So it leaves out the options that earlier releases did not take from the same files.
     """
-    text = request_text(StackSpec(name, contents_before_0_7(contents)))
-    return files.digest(text.encode())
-
-
-def contents_before_0_7(contents: StackContents) -> StackContents:
-    """The contents as earlier releases read them, which treat all start periods alike."""
     services = tuple(replace(one, options=replace(one.options, own_start_period=False)) for one in contents.services)
-    return replace(contents, services=services)
+    text = request_text(StackSpec(name, replace(contents, services=services)))
+    return files.digest(text.encode())
 
 
 def _env_secret(files: FolderFiles, path: str) -> str | None:

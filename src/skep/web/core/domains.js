@@ -31,7 +31,7 @@ export function domainsOf(services) {
   return sortedBy(named, (one) => `${ranks.indexOf(one.state)} ${isWell(one) ? "b" : "a"} ${one.name}`);
 }
 
-/** An older leader reports only the URL. @param {UrlView} view @returns {Domain[]} */
+/** A URL that lists no domains stands for its host. @param {UrlView} view @returns {Domain[]} */
 function ownDomains({ service, url, state, detail, advice, domains }) {
   const [host] = address(url).split("/");
   /** @type {DomainView} */

@@ -572,7 +572,7 @@ export interface Inventory {
   size: number;
   entries: number;
   specials: Array<string>;
-  journals: Array<string> | null;
+  journals: Array<string>;
 }
 
 export type Keep = "in-use" | "scheduled" | "stopped" | "workload" | "listed" | "revision" | "service" | "helper" | "recent-build" | "unsaved" | "backup" | "no-registry" | "unknown" | "refused";

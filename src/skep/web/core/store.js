@@ -221,8 +221,8 @@ class Store {
     merge(this.nodes, update.nodes, removed?.nodes, change.nodes);
     merge(this.services, update.services, removed?.services, change.services);
     merge(this.unmanaged, update.unmanaged, removed?.unmanaged, change.unmanaged);
-    merge(this.uses, update.uses ?? [], removed?.uses, change.uses); // An older leader lists none.
-    merge(this.stacks, update.stacks ?? [], removed?.stacks, change.stacks);
+    merge(this.uses, update.uses, removed?.uses, change.uses);
+    merge(this.stacks, update.stacks, removed?.stacks, change.stacks);
     this.#applyReplicas(update);
     if (isRegrouped || update.problems.length || removed?.problems.length) this.#applyProblems(update, newIds);
     this.version = update.version;

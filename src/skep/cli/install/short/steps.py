@@ -93,7 +93,7 @@ class ReleaseSteps:
                 self._advance(release, view, deploy)
         stacks = [row for row in rows if row.key.startswith("stack/")]
         if not all(row.key in views and views[row.key].get("deploy") for row in stacks):
-            return rows  # an older server reports no steps
+            return rows
         if all(row.done for row in stacks):
             for row in stacks:
                 self._finish(views[row.key], views)

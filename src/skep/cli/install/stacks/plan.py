@@ -8,7 +8,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
-from skep.cli.install.stacks.server import DeployEffects, OlderServerError, RefusedImageError, StackServer, workloads_in
+from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, workloads_in
 from skep.cli.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
 from skep.model.json import JsonObject
@@ -44,8 +44,6 @@ _BLOCKED = "blocked, and will not be deployed"
 _IF_BUILT = "deploy if an image changes"
 
 _NO_SECOND_QUESTION = "skep prints them during the deploy, and does not ask again. Changed services may restart."
-
-_OLDER_PLAN = "An older server has made this plan. It names each restart, but describes backups by the old defaults."
 
 
 @dataclass(frozen=True, slots=True)
@@ -331,14 +329,11 @@ def _limits(stack: FolderStack, plan: DeployEffects, options: StackOptions) -> l
     builds = stack.stack.builds if options.builds_again else ()
     failed = (build.name for build in builds if f"{build.stack}_{build.service}" in plan.failed_before)
     notes = as_notes(f"{name} is built first, so the failed build returns only if it is unchanged" for name in failed)
-    older = [INDENT + _OLDER_PLAN] if plan.has_old_defaults else []
-    return [*_lines(notes), *older]
+    return _lines(notes)
 
 
 def _obstacles(error: CommandError) -> list[str]:
     """The lines for a plan that the server has refused."""
-    if isinstance(error, OlderServerError):
-        return [f"{INDENT}Until the servers are upgraded, they cannot show its changes. {_NO_SECOND_QUESTION}"]
     heading = "The deploy would fail now. skep tries it after the steps above, without asking again:"
     return [INDENT + heading, *(INDENT * 2 + plain(line) for line in str(error).splitlines())]
 

@@ -7,11 +7,7 @@ from typing import TypeVar
 from skep.cli import responses
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError, is_refused_for
-from skep.cli.install.older_servers import (
-    REWRITES,
-    without_new_defaults,
-)
+from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.output import INDENT, remark_line, remarks_of
 from skep.cli.responses import (
@@ -25,7 +21,7 @@ from skep.cli.responses import (
     Status,
     UnmanagedStackView,
 )
-from skep.cli.sender import SENDER, SENT_BUILDS, sender_body
+from skep.cli.sender import sender_body
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.stack_reader import located
 from skep.cli.stack_tables import plan_lines
@@ -50,13 +46,6 @@ Answer = TypeVar("Answer")
 _DELIVERIES_PATH = "/v1/deliveries"
 _STATUS_PATH = "/v1/status"
 _UNMANAGED_PATH = "/v1/unmanaged-stacks"
-
-_NEWER_FIELDS = (".Options.Database", ".Options.Domains", ".Options.Hidden", "newRepositories")
-"""The fields of a plan's request that older servers refuse. This program has written them, so they are valid."""
-
-
-class OlderServerError(CommandError):
-    """The server cannot plan these stacks until it is upgraded."""
 
 
 class RefusedImageError(CommandError):
@@ -110,7 +99,6 @@ class DeployEffects:
     failed_before: the services that get an image whose last release has failed.
     sets_ports: it creates or adopts a service, or changes the ports of one.
     removes: it removes a service, network, config or secret.
-    has_old_defaults: an older server has made the plan, without the stack's new defaults.
     """
 
     rows: Sequence[str]
@@ -127,7 +115,6 @@ class DeployEffects:
     is_new: bool = False
     unusual_rows: Sequence[str] = ()
     removes: bool = False
-    has_old_defaults: bool = False
 
     @property
     def is_blocked(self) -> bool:
@@ -158,8 +145,8 @@ class StackServer:
             deliveries={view["stack"]: _delivery(view) for view in deliveries},
             workloads=[view["name"] for view in views if view["kind"] == "workload" and not view["stack"]],
             unmanaged=[view["name"] for view in unmanaged if view["name"] not in skipped],
-            commits={view["name"]: view.get("imageCommit", "") for view in views if view["kind"] == "workload"},
-            scheduled={view["name"] for view in views if view["kind"] == "workload" and view.get("schedule")},
+            commits={view["name"]: view["imageCommit"] for view in views if view["kind"] == "workload"},
+            scheduled={view["name"] for view in views if view["kind"] == "workload" and view["schedule"]},
         )
 
     def plan(self, name: str, request: Sequence[FolderStack]) -> DeployEffects:
@@ -180,28 +167,9 @@ class StackServer:
             raise
 
     def _plan(self, name: str, request: Sequence[FolderStack], body: Mapping[str, object]) -> DeployEffects:
-        """Ask for a plan, and again without each part that an older server refuses.
-
-        A repository that the server lacks is no obstacle: the folder was seen to have it, and the servers get it first.
-        """
-        try:
-            plans = self._send("/v1/plan", request, body, list[PlanView])
-        except CommandError as error:
-            if is_refused_for(error, SENT_BUILDS):
-                sender = replace(self._sender(request), builds=SentBuilds.RECORDED)
-                return self._plan(name, request, {**body, SENDER: sender_body(sender)})
-            if is_refused_for(error, SENDER) and SENDER in body:
-                return self._plan(name, request, {key: value for key, value in body.items() if key != SENDER})
-            for field, rewrite in REWRITES.items():  # an older server can still name the changed values
-                if is_refused_for(error, field):
-                    return self._plan(name, [*map(rewrite, request)], body)
-            if is_refused_for(error, "x-skep.backup.to") and "newRepositories" not in body:
-                return self._plan(name, request, {**body, "newRepositories": _repositories_of(request)})
-            if is_refused_for(error, "Defaults") and any(stack.spec.contents.defaults.name for stack in request):
-                return replace(self._plan(name, [*map(without_new_defaults, request)], body), has_old_defaults=True)
-            if any(is_refused_for(error, field) for field in _NEWER_FIELDS):
-                raise OlderServerError(str(error)) from error
-            raise
+        """Ask for a plan. The server may still lack a repository of the folder, which it gets before the deploy."""
+        body = {**body, "newRepositories": _repositories_of(request)}
+        plans = self._send("/v1/plan", request, body, list[PlanView])
         plan = next(plan for plan in plans if plan["key"] == f"stack/{name}")
         return _effects(plan, self._builds(request), are_built=False)
 
@@ -224,11 +192,10 @@ class StackServer:
         self.client.post(f"/v1/deliveries/{quoted(stack.spec.name)}/confirm", {"mark": stack.mark})
 
     def _body(self, request: Sequence[FolderStack]) -> dict[str, object]:
-        """The options of a request. The rare ones are left out unless they are set, since older servers refuse them."""
         options = self.options
-        rare = {"noBackup": options.no_backup, "resolve": options.pull is not Pull.NO}
-        chosen = {name: True for name, is_set in rare.items() if is_set}
-        return {"adopt": options.adopt, **chosen, SENDER: sender_body(self._sender(request))}
+        sender = sender_body(self._sender(request))
+        pulls = options.pull is not Pull.NO
+        return {"adopt": options.adopt, "noBackup": options.no_backup, "resolve": pulls, "sender": sender}
 
     def _sender(self, request: Sequence[FolderStack]) -> Sender:
         options = self.options
@@ -321,9 +288,9 @@ def _delivery(view: responses.DeliveryView) -> DeliveryView:
         view["confirmed"],
         view["replaced"],
         view["restored"],
-        hosts=tuple(view.get("hosts", ())),
-        rolled_back=view.get("rolledBack", False),
-        abandoned_jobs=tuple(view.get("abandonedJobs", ())),
+        hosts=tuple(view["hosts"]),
+        rolled_back=view["rolledBack"],
+        abandoned_jobs=tuple(view["abandonedJobs"]),
     )
 
 
@@ -335,7 +302,7 @@ def _deployed_stack(view: KeyView) -> DeployedStack:
         trouble="" if state.word == "Ready" else ": ".join(filter(None, (state.word, state.detail))),
         undone=rollback_detail(view),
         services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
-        is_stopped=bool(view.get("stopped") or stopped_services(view)),
+        is_stopped=bool(view["stopped"] or stopped_services(view)),
         without_replicas={row["id"] for row in view["members"] if not row["wanted"] and row["life"] == "ready"},
     )
 
@@ -363,12 +330,12 @@ def _effects(result: PlanView | ChangeView, builds: Sequence[ServiceBuild], *, a
         totals,
         remarks=(*remarks_of(plan), *remarks_of(result)),
         may_change_image=plan["unreachable"] or any(map(_has_new_image, services)),
-        failed_before={service["name"] for service in services if service.get("failedIn")},
+        failed_before={service["name"] for service in services if service["failedIn"]},
         changed=frozenset(service["name"] for service in services if _is_changed(service)),
         started=frozenset(service["name"] for service in started),
         new_builds=frozenset(new_builds),
         other_rows=rows if plan["unreachable"] else other_rows,
-        backs_up=plan.get("backsUp", False),
+        backs_up=plan["backsUp"],
         sets_ports=plan["unreachable"] or any(map(_sets_ports, services)),
         is_new=bool(services) and all(service["change"] == "created" for service in services),
         unusual_rows=_unusual_rows(plan, services),
@@ -378,7 +345,7 @@ def _effects(result: PlanView | ChangeView, builds: Sequence[ServiceBuild], *, a
 
 def _unusual_rows(plan: StackPlanView, services: Sequence[ServicePlanView]) -> list[str]:
     """The rows of the services with a note or a schedule, and of the objects that are not simply created."""
-    services = [service for service in services if service["note"] or service.get("nextRunSeconds")]
+    services = [service for service in services if service["note"] or service["nextRunSeconds"]]
     objects = [part for part in plan["objects"] if part["change"] != "created" or part["note"]]
     *rows, _ = plan_lines({**plan, "services": services, "objects": objects, "remarks": []})
     return rows
