@@ -49,7 +49,14 @@ class Server(Client):
 def status_lines(view: KeyView, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr("skep.cli.commands.status._source", lambda client: [])
     server = {"version": "1", "controller": "skep", "engine": ""}
-    found = {"server": server, "groups": [], "workloads": [as_json(view)], "problems": [as_json(advised("web"))]}
+    found = {
+        "server": server,
+        "groups": [],
+        "stacks": [],
+        "workloads": [as_json(view)],
+        "problems": [as_json(advised("web"))],
+    }
+    found["backupAges"] = []
     client = Server({"/v1/status?fresh=true": found, "/v1/unmanaged-stacks": []})
     if view.url:
         client.replies["/v1/domains"] = [as_json(HISTORY)]
@@ -67,7 +74,7 @@ def test_status_begins_with_the_domains_and_gives_their_advice_once(capsys, monk
 
 
 def test_status_as_json_has_the_last_outage(capsys):
-    found = {"groups": [], "workloads": [as_json(web(misdirected("shop.test")))]}
+    found = {"groups": [], "stacks": [], "workloads": [as_json(web(misdirected("shop.test")))]}
     status(Server({"/v1/status?fresh=true": found, "/v1/domains": [as_json(HISTORY)]}), "json")
     outage = {**as_json(HISTORY.outages[-1]), "domains": ["shop.test"]}
     assert json.loads(capsys.readouterr().out) == {**found, "lastOutage": outage, "lastWait": None, "requests": []}

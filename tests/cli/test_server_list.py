@@ -13,6 +13,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from skep import __version__
 from skep.api import gateway
 from skep.cli import event_polls, polling, server_list, wait
 from skep.cli.client import UNKNOWN_OUTCOME
@@ -33,10 +34,11 @@ from tests.cli.test_wait import DONE, as_json
 from tests.e2e.waiting import eventually
 from tests.server_thread import DEADLINE_S
 
+VERSION = f"Skep-Version: {__version__}\r\n"
 STALE = "Skep-Stale: 75\r\n"
 HANG_UP, FREEZE = b"", b"freeze"
 SCALE = ("workload", "scale", "web", "3")
-READY = {"groups": [], "workloads": [as_json(DONE)]}
+READY = {"groups": [], "stacks": [], "workloads": [as_json(DONE)]}
 
 
 @pytest.fixture(autouse=True)
@@ -53,7 +55,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def response(body: object, headers: str = "", status: int = 200) -> bytes:
     text = body if isinstance(body, bytes) else json.dumps(body).encode()
-    return f"HTTP/1.1 {status} X\r\n{headers}Content-Length: {len(text)}\r\n\r\n".encode() + text
+    return f"HTTP/1.1 {status} X\r\n{VERSION}{headers}Content-Length: {len(text)}\r\n\r\n".encode() + text
 
 
 UNAVAILABLE = response({"error": "the leader is changing", "reason": "Unavailable"}, status=503)
@@ -296,7 +298,7 @@ def test_a_slow_response_is_announced_once(tmp_path: Path, monkeypatch: pytest.M
 
     def respond(*_: object) -> Response:
         told.wait(DEADLINE_S)
-        return Response(200, {}, b"[]")
+        return Response(200, {"skep-version": __version__}, b"[]")
 
     client = find_client({"socket": f"{tmp_path}/s"})
     monkeypatch.setattr("skep.cli.client.NOTICE_S", 0)

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from skep import __version__
 from skep.cli.client import Client
 from skep.cli.commands.wait import wait
 from skep.cli.errors import CommandError, NoServerError
@@ -27,6 +28,7 @@ from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
 from tests.cli.shell import Shell
 
+VERSION = __version__.encode()
 DONE = replace(
     WORKLOAD,
     ready=3,
@@ -288,7 +290,7 @@ class _Starting(Client):
         if self.absent:
             self.absent -= 1
             raise NoServerError("no server answers")
-        return {"groups": [], "workloads": [as_json(DONE)]}
+        return {"groups": [], "stacks": [], "workloads": [as_json(DONE)]}
 
 
 def test_a_server_that_starts_is_waited_for_from_the_first_on(capsys: pytest.CaptureFixture[str]) -> None:
@@ -322,8 +324,8 @@ def test_a_server_that_ends_while_it_answers_is_waited_for(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], size: int
 ) -> None:
     """In the first question as in all others, and wherever the answer ends."""
-    body = json.dumps({"groups": [], "workloads": [as_json(DONE)]}).encode()
-    whole = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
+    body = json.dumps({"groups": [], "stacks": [], "workloads": [as_json(DONE)]}).encode()
+    whole = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\nSkep-Version: %s\r\n\r\n%s" % (len(body), VERSION, body)
     path = tmp_path / "s"
     with _answering(path, whole[:size], whole, whole[:size], whole):
         wait(Client(path), ("web",), gone=False, timeout_s=20.0)

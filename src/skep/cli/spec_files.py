@@ -224,9 +224,7 @@ def apply_files(
 
 def show_plans(client: Client, body: Mapping[str, object], form: str) -> list[PlanView]:
     """Print and return the plans for the body's files."""
-    # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
-    fields = {name: value for name, value in body.items() if value is not False}
-    plans = post_files(client, "/v1/plan", fields, returns=list[PlanView])
+    plans = post_files(client, "/v1/plan", body, returns=list[PlanView])
     report_plans(plans, form)
     _warn_about_builds(body)
     return plans

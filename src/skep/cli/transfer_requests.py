@@ -82,9 +82,11 @@ class TransferRequests(ABC, Generic[SomeTransfer, SomePlan]):
         ignore_space: bool = False,
     ) -> None:
         """Show the plan, and carry it out. Losses need the field `force`, or an answer on a terminal."""
-        body = {**fields, "repository": repository, "why": why, "ignoreSpace": ignore_space}
+        body = {**fields, "repository": repository, "why": why}
         if self.cluster:
             body["cluster"] = self.cluster
+        if ignore_space:  # a backup has no such field
+            body["ignoreSpace"] = True
         plan: SomePlan = self.client.post(self.path(f"{kind}/plan"), body, ASK_S)
         has_losses = bool(plan["losses"])
         asks = (has_losses or always_asks) and not fields.get("force") and can_ask(self.form)

@@ -10,6 +10,7 @@ from queue import Empty, SimpleQueue
 from socketserver import ThreadingUnixStreamServer
 from typing import Self
 
+from skep import __version__
 from skep.api.routes.events import BATCH
 from skep.model.overview import Overview, OverviewChange
 from skep.model.state import Event
@@ -80,6 +81,7 @@ class _Handler(BaseHTTPRequestHandler):
     def _start(self, status: int, body: bytes) -> None:
         self.send_response_only(status)
         self.send_header("Transfer-Encoding", "chunked")
+        self.send_header("Skep-Version", __version__)
         self.send_header("Connection", "close")
         self.end_headers()
         self._write(body)

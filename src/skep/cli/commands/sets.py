@@ -77,7 +77,7 @@ def restore(
         "node": node,
         "force": confirmed,
         "noSave": no_save,
-        "sourceStack": (source_stack or "").removeprefix("stack/"),
+        "sourceStack": source_stack.removeprefix("stack/") if source_stack else None,
         "services": list(selected),
         "anyVersion": any_version,
     }
