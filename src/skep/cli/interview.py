@@ -13,7 +13,15 @@ from skep.cli.errors import CommandError
 from skep.cli.output import tell
 from skep.cli.question import can_ask
 from skep.cli.wrapping import broken, display_width, fitted
-from skep.installation.projects.questions import NO_DATA, Answers, Flag, MountKind, Question, container_folder
+from skep.installation.projects.questions import (
+    CHECK_CHOICES,
+    NO_DATA,
+    Answers,
+    Flag,
+    MountKind,
+    Question,
+    container_folder,
+)
 from skep.model.errors import Fault, InvalidError
 from skep.model.user_text import printable
 from skep.specs.compose.domains import PORT_MAX
@@ -40,6 +48,8 @@ def flag_answers(
     port: int | None,
     mounts: Sequence[str],
     data: Sequence[str],
+    release: str | None,
+    checks: Sequence[str],
 ) -> Answers:
     """The answers that the flags give about the project in `directory`. Raises CommandError."""
     if port is not None and not 1 <= port <= PORT_MAX:
@@ -55,6 +65,8 @@ def flag_answers(
         port=port or 0,
         data=_data_folders(data),
         has_no_data=NO_DATA in data,
+        release=release or "",
+        checks=_kept_checks(checks),
     )
 
 
@@ -81,6 +93,16 @@ def _mount_kinds(words: Sequence[str]) -> dict[str, MountKind]:
         if kinds.setdefault(posixpath.normpath(path), MountKind(kind)) != kind:
             raise CommandError(f"--mount gives {path} two kinds")
     return kinds
+
+
+def _kept_checks(words: Sequence[str]) -> dict[str, bool]:
+    checks: dict[str, bool] = {}
+    for word in words:
+        service, _, choice = word.partition("=")
+        if not service or choice not in CHECK_CHOICES:
+            raise CommandError(f"{Flag.CHECK} takes SERVICE=off or SERVICE=keep, not {printable(word)}")
+        checks[service] = choice == "keep"
+    return checks
 
 
 def _data_folders(words: Sequence[str]) -> dict[str, tuple[str, ...]]:

@@ -32,6 +32,9 @@ ResolveImage = Literal["always", "changed", "never"]
 LeftField = Literal["image", "replicas"]
 """A field of a service that another tool may own."""
 
+OnRollback = Literal["", "restore", "keep"]
+"""What a rollback of its stack does with a service. Empty if the stack file does not say."""
+
 Overlap = Literal["skip", "allow", "replace"]
 """What a due time does while an earlier run is active: nothing, start beside it, or end it and start."""
 
@@ -56,7 +59,8 @@ class ServiceOptions:
     """The `x-skep` settings of a service and its volumes. They enter no request and no fingerprint.
 
     leave: the fields that skep does not repair.
-    rollback: with `keep`, a rollback of the stack leaves the service as it is.
+    rollback: with `keep`, a rollback of the stack leaves the service as it is, like a job. `restore` marks a worker
+        that may exit, and is no job.
     disposable: the full names of the volumes whose data may be lost.
     backups: the policies of its volumes, by their full names.
     url, connect_to, ca, expect_status: as in `UrlCheck`. Without a URL, nothing is probed.
@@ -82,7 +86,7 @@ class ServiceOptions:
     """
 
     leave: tuple[LeftField, ...] = ()
-    rollback: Literal["restore", "keep"] = "restore"
+    rollback: OnRollback = ""
     disposable: tuple[str, ...] = ()
     schedule: str = ""
     timezone: str = ""

@@ -1,5 +1,6 @@
 """Restarts stopped members, replaces unhealthy ones, and tracks how long each has been unhealthy (semantics.md 4.6)."""
 
+import math
 from dataclasses import dataclass, replace
 
 from skep.model.plan import Action, ActionKind, NoteKind, Reason
@@ -101,7 +102,7 @@ def stop_unhealthy(draft: Draft) -> None:
             continue
         if member.sick_s >= desired.limits.unhealthy_after_s:
             draft.try_act(Action(ActionKind.STOP, Reason.UNHEALTHY, member.slot, member.id))
-        else:
+        elif math.isfinite(desired.limits.unhealthy_after_s):
             draft.wake_in(desired.limits.unhealthy_after_s - member.sick_s)
 
 

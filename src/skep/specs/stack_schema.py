@@ -20,6 +20,7 @@ from skep.model.stack import (
     NAMESPACE_LABEL,
     Dependency,
     LeftField,
+    OnRollback,
     Overlap,
     ResolveImage,
     Scheme,
@@ -64,7 +65,7 @@ class OptionsPart(Properties):
     """A service's `x-skep` settings, in `Options`. The fields are in the order of `ServiceOptions`."""
 
     leave: tuple[LeftField, ...] = ()
-    rollback: Literal["restore", "keep"] = "restore"
+    rollback: OnRollback = ""
     disposable: tuple[str, ...] = ()
     schedule: str = ""
     timezone: Zone = ""

@@ -61,6 +61,15 @@ def test_the_restart_condition_decides_on_a_new_run(setting: str, exit_code: int
     farmed(body)
 
 
+def test_the_images_health_check_ends_no_migration() -> None:
+    async def body(farm: Farm) -> None:
+        farm.world.behaviours["web:1"] = Behaviour(exits_after_s=100.0, exit_code=0, health="unhealthy")
+        await deploy(farm, web("restart: 'no'"))
+        assert (len(farm.made_s()), (await view(farm)).completed) == (1, 1)
+
+    farmed(body)
+
+
 def test_an_engine_shutdown_does_not_complete_a_service() -> None:
     async def body(farm: Farm) -> None:
         await deploy(farm, web(ON_FAILURE))

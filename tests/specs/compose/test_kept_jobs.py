@@ -1,4 +1,4 @@
-"""The services that a rollback keeps unless their file says otherwise."""
+"""The stacks whose jobs say `rollback: keep`, which is part of their deliveries' marks."""
 
 import json
 from typing import Any
@@ -26,25 +26,17 @@ def rollback_of(job: dict[str, Any], web: dict[str, Any], defaults: Defaults = N
     [
         (JOB, "keep"),
         ({"deploy": ONCE}, "keep"),
-        ({**JOB, "x-skep": {"rollback": "restore"}}, "restore"),
-        ({"deploy": {**ONCE, "replicas": 0}, "x-skep": {"schedule": "@daily"}}, "restore"),
-        ({"deploy": {**ONCE, "replicas": 0}}, "restore"),
-        ({"deploy": ONCE, "ports": ["80:80"]}, "restore"),
-        ({"deploy": {**ONCE, "labels": {"traefik.enable": "true"}}}, "restore"),
-        ({"restart": "on-failure"}, "restore"),
+        ({**JOB, "x-skep": {"rollback": "restore"}}, ""),
+        ({"deploy": ONCE, "x-skep": {"rollback": "restore"}}, "restore"),
+        ({"deploy": {**ONCE, "replicas": 0}, "x-skep": {"schedule": "@daily"}}, ""),
+        ({"deploy": {**ONCE, "replicas": 0}}, ""),
+        ({"deploy": ONCE, "ports": ["80:80"]}, ""),
+        ({"deploy": {**ONCE, "labels": {"traefik.enable": "true"}}}, ""),
+        ({"restart": "on-failure"}, ""),
     ],
 )
-def test_only_one_shot_jobs_are_kept(job: dict[str, Any], rollback: str) -> None:
+def test_only_one_shot_jobs_say_keep(job: dict[str, Any], rollback: str) -> None:
     assert rollback_of(job, ROUTED) == rollback
-
-
-def test_a_migration_that_swarm_would_roll_back_gets_a_warning() -> None:
-    shared = {"image": "shop:1", "deploy": {**ONCE, "update_config": {"failure_action": "rollback"}}}
-    web = {**shared, "depends_on": {"job": {"condition": "service_completed_successfully"}}}
-    files = {"/s.yml": json.dumps({"services": {"job": shared, "web": web}}).encode(), "/.env": b""}
-    warnings = [str(one) for one in read_stack(["/s.yml"], "shop", Host(files.__getitem__, {}, "/")).warnings]
-    [warning] = [one for one in warnings if "earlier version" in one]
-    assert "services.job.deploy.update_config.failure_action" in warning
 
 
 def test_an_awaited_service_is_kept_whatever_its_restart_policy() -> None:
@@ -52,6 +44,6 @@ def test_an_awaited_service_is_kept_whatever_its_restart_policy() -> None:
     assert rollback_of({"restart": "on-failure"}, web) == "keep"
 
 
-def test_no_job_is_kept_without_x_skep_or_under_the_old_defaults() -> None:
-    assert rollback_of(JOB, {}) == "restore"
-    assert rollback_of(JOB, ROUTED, OLD_DEFAULTS) == "restore"
+def test_other_stacks_keep_the_text_of_their_deliveries() -> None:
+    assert rollback_of(JOB, {}) == ""
+    assert rollback_of(JOB, ROUTED, OLD_DEFAULTS) == ""

@@ -31,6 +31,8 @@ def add(
     port: int | None,
     mounts: tuple[str, ...],
     data: tuple[str, ...],
+    release: str | None,
+    checks: tuple[str, ...],
     update: bool,
     verbose: bool,
 ) -> None:
@@ -49,7 +51,15 @@ def add(
       skep add shop --update
     """
     answers_for = partial(
-        flag_answers, files=files, domain=domain, service=service, port=port, mounts=mounts, data=data
+        flag_answers,
+        files=files,
+        domain=domain,
+        service=service,
+        port=port,
+        mounts=mounts,
+        data=data,
+        release=release,
+        checks=checks,
     )
     is_short = is_brief(verbose=verbose)
     if update or directory is None:

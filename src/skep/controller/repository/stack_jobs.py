@@ -15,9 +15,16 @@ from skep.store.documents import SpecDocument, readable
 
 def is_job(name: str, service: StackService | StackOrigin, history: Sequence[Revision]) -> bool:
     """Whether the service is a one-shot job. A rollback awaits no job, so the stack's earlier revisions count too."""
+    if service.options.rollback == "restore":
+        return False
     if is_one_shot(service.body, service.options):
         return True
     return may_complete(service.body) and any(name in _jobs_in(revision) for revision in readable(history))
+
+
+def is_kept(name: str, service: StackService | StackOrigin, history: Sequence[Revision]) -> bool:
+    """Whether a rollback leaves the service as it is: because its `rollback` says so, or else because it is a job."""
+    return service.options.rollback == "keep" or is_job(name, service, history)
 
 
 def _jobs_in(revision: Revision) -> set[str]:

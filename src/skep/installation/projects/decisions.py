@@ -11,6 +11,7 @@ from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
+from skep.installation.projects.inherited_checks import check_questions, check_warnings, take_checks
 from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
@@ -22,6 +23,7 @@ from skep.installation.projects.project import (
     read_project,
 )
 from skep.installation.projects.questions import Answers, Flag, MountKind, Question
+from skep.installation.projects.releases import release_questions, release_warnings, take_release
 from skep.installation.projects.routing import Route, choose_route, find_listeners, port_questions
 from skep.installation.projects.web_ports import settle_web_ports, take_web_ports
 from skep.model.defaults import Defaults
@@ -69,6 +71,8 @@ def decide(
     questions = _questions(project, given, stored)
     if isinstance(route, Question):
         return [*questions, route, *port_questions(listeners, route, given)]
+    if stored is None:
+        questions += (*release_questions(project, given), *check_questions(project, given, route))
     if any(given.is_interactive or not question.is_optional for question in questions):
         return questions
     settled = settle_data(project, settle_mounts(project, given, earlier), stored)
@@ -79,6 +83,10 @@ def decide(
     warnings += _dropped_answers(earlier, settled)
     warnings += code_warnings(project, settled)
     warnings += data_warnings(project, stack, settled, stored)
+    if stored is None:
+        warnings += (*release_warnings(project, settled), *check_warnings(project, settled, route))
+    elif given.release or given.checks:
+        warnings.append(f"an update ignores {Flag.RELEASE} and {Flag.CHECK}, whose settings are in your compose.yaml")
     return Decisions(project, settled, route, tuple(warnings))
 
 
@@ -144,6 +152,9 @@ def take_decisions(draft: Draft, decisions: Decisions) -> None:
     draft.warnings += decisions.warnings
     take_mounts(draft, decisions.answers)
     take_web_ports(draft, decisions.answers)
+    if not draft.previous.exists:
+        take_release(draft, decisions.answers)
+        take_checks(draft, decisions.answers)
 
 
 def _add_lone_service(draft: Draft, answers: Answers) -> None:

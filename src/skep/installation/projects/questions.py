@@ -16,6 +16,12 @@ Value = TypeVar("Value")
 NO_DATA = "none"
 """The answer that a container has no folder to keep."""
 
+NO_RELEASE = "none"
+"""The answer that no service runs the project's release command."""
+
+CHECK_CHOICES = ("off", "keep")
+"""The answers about an inherited health check."""
+
 
 class MountKind(StrEnum):
     """The content of a mounted folder."""
@@ -33,6 +39,8 @@ class Flag(StrEnum):
     SERVICE = "--service"
     PORT = "--port"
     DATA = "--data"
+    RELEASE = "--release"
+    CHECK = "--healthcheck"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +48,7 @@ class Question:
     """A decision that is the user's.
 
     choices: the possible replies. A question for a port has none, and one for data at most a suggested folder.
-    subject: the path of a mount, or the service whose data is meant.
+    subject: the path of a mount, or the service whose data or health check is meant.
     is_optional: without a terminal, a warning takes its place.
     condition: the other answers under which it arises. Empty if it is open in any case.
     code_folders: those of the service whose data is meant.
@@ -63,6 +71,8 @@ class Question:
             case Flag.MOUNT:
                 path = f"./{self.subject}" if self.subject.startswith("-") else self.subject
                 return f"{self.flag} {shlex.quote(path)}={'|'.join(self.choices)}"
+            case Flag.CHECK:
+                return f"{self.flag} {shlex.quote(self.subject)}={'|'.join(self.choices)}"
             case Flag.DATA:
                 folder = shlex.quote(f"{self.subject}:{self.choices[0] if self.choices else 'PATH'}")
                 return f"{self.flag} {folder}, or {self.flag} {self.subject}:{NO_DATA}"
@@ -93,6 +103,8 @@ class Answers:
 
     data: by service, the folders of its container that get a volume. An empty tuple is the answer `none`.
     has_no_data: `none` is the answer for each service that is not in `data`.
+    release: the service that runs the project's release command, or NO_RELEASE. Only a first `add` takes it.
+    checks: by service, whether it keeps its Dockerfile's health check. Only a first `add` takes these.
     is_interactive: a user is there to answer the optional questions too.
     own_mounts: by service, the targets of the mounts that the user has written into an existing stack.
     own_builds: the services whose `build` the user has changed there.
@@ -112,6 +124,8 @@ class Answers:
     port: int = 0
     data: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     has_no_data: bool = False
+    release: str = ""
+    checks: Mapping[str, bool] = field(default_factory=dict)
     is_interactive: bool = False
     own_mounts: Mapping[str, Collection[str]] = field(default_factory=dict)
     own_builds: Collection[str] = ()
@@ -157,6 +171,10 @@ class Answers:
             return replace(self, port=int(reply))
         if reply not in question.choices:
             raise ValueError(f"{reply} is none of the choices{did_you_mean(reply, question.choices)}")
+        if question.flag is Flag.RELEASE:
+            return replace(self, release=reply)
+        if question.flag is Flag.CHECK:
+            return replace(self, checks={**self.checks, question.subject: reply == "keep"})
         if question.flag is Flag.MOUNT:
             return replace(self, mounts={**self.mounts, question.subject: MountKind(reply)})
         return replace(self, files=(reply,)) if question.flag is Flag.FILE else replace(self, service=reply)

@@ -23,6 +23,7 @@ from skep.model.views import FieldView
 from skep.model.volumes import without_pins
 from skep.planner.render.constraints import node_meets
 from skep.planner.render.left_fields import with_left
+from skep.planner.render.overrides import as_written
 from skep.planner.render.service_spec import (
     NANOSECONDS,
     RATIO_DIGITS,
@@ -131,7 +132,7 @@ def _with_names(service: JsonObject, network_names: Mapping[str, str]) -> JsonOb
 
 def body_of(live: JsonObject, networks: Mapping[str, str]) -> JsonObject:
     """A live spec in the form of a stack's service: with names, and without a digest. `networks` are IDs by name."""
-    body = _with_names(without_pins(without_stop(live, 0)), {id: name for name, id in networks.items()})
+    body = _with_names(as_written(without_pins(without_stop(live, 0))), {id: name for name, id in networks.items()})
     return _with_value(body, (*_CONTAINER, "Image"), unaliased(image_of(live)).partition("@")[0])
 
 
@@ -255,7 +256,7 @@ def privileges_warning(service: JsonObject, nodes: Iterable[Node]) -> str:
 
 def _comparable(service: JsonObject, network_names: Mapping[str, str]) -> JsonObject:
     """The spec with names instead of IDs, a flat mode, the image's own name, and none of skep's labels."""
-    service = _with_value(service, (*_CONTAINER, "Image"), unaliased(image_of(service)))
+    service = _with_value(as_written(service), (*_CONTAINER, "Image"), unaliased(image_of(service)))
     return {
         **_with_names(service, network_names),
         "Labels": {name: value for name, value in object_at(service, "Labels").items() if name not in _OWN_LABELS},

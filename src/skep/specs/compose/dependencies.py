@@ -3,7 +3,6 @@
 Docker accepts any list of names here and ignores it. A bad entry without a condition is therefore only a warning.
 """
 
-from collections.abc import Iterable
 from typing import Literal
 
 from skep.model.errors import shortened
@@ -31,18 +30,6 @@ def dependencies(project: Section, report: Report) -> dict[str, tuple[Dependency
         )
         for name, entries in graph.items()
     }
-
-
-def warn_about_rollbacks(project: Section, awaited: Iterable[str], report: Report) -> None:
-    """Warn of each service that must complete, and that Swarm would roll back. An anchor often shares that key."""
-    for name in sorted(awaited):
-        pace = project.section("services", name, "deploy", "update_config")
-        if pace.get("failure_action") == "rollback":
-            report.warn(
-                pace.at("failure_action"),
-                f"remove this from {name}, which must complete: Swarm can take its exit for a failed update, and "
-                "then runs its earlier version again",
-            )
 
 
 def _defined(entries: Section, project: Section, report: Report) -> dict[str, Section]:

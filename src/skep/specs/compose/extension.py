@@ -5,7 +5,7 @@ from typing import get_args
 
 from skep.model.json import JsonObject
 from skep.model.stack import LeftField, Overlap, ServiceOptions, Unsaved
-from skep.specs.compose import backups, domains, dumps, scalars, schedules, urls
+from skep.specs.compose import backups, domains, dumps, release_jobs, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
 from skep.specs.compose.shapes import EXTENSION, Section, choice, either, list_of, record, scalar, text
@@ -45,6 +45,7 @@ ON_SERVICE = {
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
             "unsaved": either(choice(*get_args(Unsaved)), list_of(scalar(_container_path))),
+            **release_jobs.KEYS,
             **domains.KEYS,
             **urls.KEYS,
             **dumps.KEYS,
@@ -65,7 +66,7 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
     unsaved_word, unsaved_paths = (None, unsaved) if isinstance(unsaved, list) else (unsaved, [])
     options = ServiceOptions(
         leave=tuple(sorted(set(filter(None, own.get("leave", ()))))),
-        rollback=own.get("rollback") or "restore",
+        rollback="keep" if own.get("rollback") == "keep" else "",
         disposable=tuple(sorted({namespace.name(key, volumes[key]) for key in disposable})),
         backups=backups.policies(mounted, namespace),
         whiles=backups.whiles(mounted, namespace),

@@ -12,7 +12,7 @@ from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
 from skep.model.spec import StackSpec
-from skep.model.stack import StackContents
+from skep.model.stack import OnRollback, ServiceOptions, StackContents
 from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
 from skep.specs.parse import SourceFile, parse
@@ -143,9 +143,14 @@ def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
 
     So it leaves out the options that earlier releases did not take from the same files.
     """
-    services = tuple(replace(one, options=replace(one.options, own_start_period=False)) for one in contents.services)
+    services = tuple(replace(one, options=_options_in_mark(one.options)) for one in contents.services)
     text = request_text(StackSpec(name, replace(contents, services=services)))
     return files.digest(text.encode())
+
+
+def _options_in_mark(options: ServiceOptions) -> ServiceOptions:
+    rollback: OnRollback = "keep" if options.rollback == "keep" else ""
+    return replace(options, own_start_period=False, rollback=rollback)
 
 
 def _env_secret(files: FolderFiles, path: str) -> str | None:

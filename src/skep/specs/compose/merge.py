@@ -21,6 +21,7 @@ _COMPOSE_IDENTITY: dict[Path, Callable[[Section], Hashable]] = {
 """For each keyed list: the part of an entry by which a later file replaces it in Compose."""
 _DOCKER_IDENTITY = {"ports": "published", "volumes": "target", "configs": "source", "secrets": "source"}
 """For each keyed list: the field by which a later file replaces an entry in `docker stack deploy`."""
+_RELEASE = (EXTENSION, "release")
 _COMMANDS = (("command",), ("entrypoint",))
 _HEALTH_TEST = ("healthcheck", "test")
 _STRING_MAPS = (("labels",), ("deploy", "labels"), ("sysctls",), ("logging", "options"))
@@ -90,7 +91,7 @@ class ComposeMerger:
             return self._section(new, written, path)
         if isinstance(old, Section) and isinstance(new, Section):
             return self._section(old, new, path)
-        if isinstance(old, list) and isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST):
+        if isinstance(old, list) and isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST, _RELEASE):
             identity = _COMPOSE_IDENTITY.get(path, repr)
             return list({identity(item): item for item in old + new}.values())
         return new

@@ -15,13 +15,14 @@ from skep.model.stack import StackContents, StackData, StackService
 from skep.specs.compose import backups, builds, compose_behaviour, compose_key, objects, production, schedules
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.builds import ServiceBuild
-from skep.specs.compose.dependencies import dependencies, warn_about_rollbacks
+from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.encrypted_values import EncryptedValues
 from skep.specs.compose.host import Files, Host
 from skep.specs.compose.left_out_ports import leave_out_ports
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.overrides import HiddenPath, warn_of_hidden_entries
 from skep.specs.compose.paths import ImpliedVolume, replace_paths
+from skep.specs.compose.release_jobs import add_release_jobs
 from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.sample_values import warn_of_sample_values
@@ -166,7 +167,7 @@ def read_stack(
         compose_key.adapt_to_swarm(project, report)
     if report.has_compose_key and report.is_folder:
         compose_behaviour.note_optional_variables(project, report)
-    contents = with_release_defaults(_contents(namespace, sources), project, built)
+    contents = with_release_defaults(_contents(namespace, sources, built), project, built, report)
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()
     if report.has_compose_key:
@@ -189,10 +190,10 @@ def read_stack(
     )
 
 
-def _contents(namespace: Namespace, sources: Files) -> StackContents:
+def _contents(namespace: Namespace, sources: Files, built: Sequence[ServiceBuild]) -> StackContents:
     """Build the services and objects of the merged project."""
     report = namespace.report
-    services = _services(namespace, sources)
+    services = _services(namespace, sources, built)
     objects.check_definitions(namespace)
     backups.check_policies(namespace)
     return StackContents(
@@ -206,12 +207,13 @@ def _contents(namespace: Namespace, sources: Files) -> StackContents:
     )
 
 
-def _services(namespace: Namespace, sources: Files) -> tuple[StackService, ...]:
+def _services(namespace: Namespace, sources: Files, built: Sequence[ServiceBuild]) -> tuple[StackService, ...]:
     """Build the services of the merged project."""
     project = namespace.project
     report = namespace.report
     compose_behaviour.apply_host_names(project, report)
     schedules.take_over_labels(project, report)
+    add_release_jobs(project, built, report)
     depends_on = dependencies(project, report)
     awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
     add_swarm_defaults(namespace, awaited)
@@ -220,7 +222,6 @@ def _services(namespace: Namespace, sources: Files) -> tuple[StackService, ...]:
         for service, entries in depends_on.items()
     )
     compose_behaviour.warn_about_restarts(project, awaited, report)
-    warn_about_rollbacks(project, awaited, report)
     if not services:
         report.warn(project.at("services"), "the stack has no services")
     return services

@@ -226,7 +226,7 @@ class ContainerBackend:
                 self._limits,
                 parallel=min(PARALLEL_MAX, QUEUED * self._call_limit * max(1, there)),
                 # Docker has counted a health check's retries already (W37).
-                unhealthy_after_s=0.0,
+                unhealthy_after_s=inf if _may_be_migration(spec) else 0.0,
                 restarts_max=_exits_max(spec),
                 restart_delay_s=spec.restart.delay_s or 0.0,
                 restart_window_s=inf if spec.restart.once else window_s,
@@ -376,6 +376,11 @@ def _min_ready_s(document: SpecDocument, spec: WorkloadSpec) -> float | None:
     if asked_s is None and document.generation > 1:  # Delay and Monitor apply only to updates
         asked_s = max(spec.updating.delay_s or 0.0, spec.updating.monitor_s or 0.0) or None
     return PROVEN_S if asked_s is None and is_automatic(document) else asked_s
+
+
+def _may_be_migration(spec: WorkloadSpec) -> bool:
+    """Whether a stack's service runs once, and has only its image's health check, which must not cut it short."""
+    return spec.stack is not None and spec.restart.is_one_shot and not service_spec.has_health_check(spec)
 
 
 def _unmet_constraints(workload: ContainerWorkload, snapshot: ClusterSnapshot) -> str:

@@ -69,7 +69,8 @@ class FailingChecks:
         if key not in self._known:
             container = await self._inspect(workload.cluster, manager, task)
             is_final = container is not None and _is_final(workload.spec, container.failed_check, judged_s)
-            self._known[key] = (now_s, FailingCheck(_message(container, HiddenValues.of(workload.spec)), is_final))
+            message = _message(container, HiddenValues.of(workload.spec))
+            self._known[key] = (now_s, FailingCheck(message + (_origin(workload.spec) if is_final else ""), is_final))
         return self._known[key][1]
 
     async def with_last_output(
@@ -88,7 +89,9 @@ class FailingChecks:
         error = _unhealthy_error(workload.spec, task)
 
         def explained(text: str) -> str:
-            return f"{text} (last health check: {line})" if line and text.endswith(error) else text
+            return (
+                f"{text} (last health check: {line}){_origin(workload.spec)}" if line and text.endswith(error) else text
+            )
 
         exits = tuple(replace(exit, error=explained(exit.error)) for exit in member.exits)
         return replace(member, detail=explained(member.detail), server_exit=explained(member.server_exit), exits=exits)
@@ -125,6 +128,15 @@ def _unhealthy_error(spec: WorkloadSpec, task: Task) -> str:
     if is_unhealthy(task.error):
         return task.error
     return EXITED_UNHEALTHY if task.state == "complete" and exit_reason(spec, task) == EXITED_UNHEALTHY else ""
+
+
+def _origin(spec: WorkloadSpec) -> str:
+    """The end of an error about a check that the stack file does not write. It is often meant for another command."""
+    if spec.health_check and spec.health_check.test:
+        return ""
+    return (
+        ". That check is the image's HEALTHCHECK: if it does not suit this service, add `healthcheck: {disable: true}`"
+    )
 
 
 def _message(container: Container | None, hidden: HiddenValues) -> str:

@@ -51,7 +51,7 @@ from skep.model.state import EVERYTHING, Desired, Entry, Health, Member, Observe
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.members import PROVEN_S
 from skep.planner.pulls import slow_pull
-from skep.planner.render import left_fields, service_spec, stack_service
+from skep.planner.render import left_fields, overrides, service_spec, stack_service
 from skep.planner.render.service_spec import (
     CONTROLLER_LABEL,
     FINGERPRINT_LABEL,
@@ -67,6 +67,7 @@ from skep.planner.render.service_spec import (
     image_of,
 )
 from skep.planner.render.stack_service import Difference, origin_of
+from skep.planner.stacks import brokers
 from skep.ports import Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument
 
@@ -191,6 +192,7 @@ class ServiceDeploy:
     was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
     goes_back: the stack returns the service to an earlier spec.
     limits_start: skep fails the deploy for a health check, instead of leaving that to Docker's retries.
+    needs_check: its image's health check stays, even if it looks like a job.
     has_failed: this generation has failed the stack's deploy, or has exited with an error after it.
     is_shelved: it is an unfinished job of a release that was rolled back. See `shelved_jobs.py`.
     """
@@ -208,6 +210,7 @@ class ServiceDeploy:
     was_seen: bool = False
     goes_back: bool = False
     limits_start: bool = False
+    needs_check: bool = False
     has_failed: bool = False
     is_shelved: bool = False
 
@@ -256,6 +259,7 @@ class StackServices:
             client_login_hash=self._hash(client_login),
             goes_back=_goes_back(document),
             limits_start=_limits_start(spec, stack),
+            needs_check=_needs_check(spec, stack),
             has_failed=current_deploy(document).failed,
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
@@ -326,6 +330,16 @@ def _limits_start(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
     return has_defaults and spec.health_check.start_period_s == START_PERIOD_S and not options.own_start_period
 
 
+def _needs_check(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
+    """Whether a service that is never restarted is a server after all, since others only wait for its health."""
+    if stack is None or stack.fault or spec.restart.policy != "none":
+        return False
+    origin = origin_of(spec)
+    needs = (need for service in stack_of(stack.spec).contents.services for need in service.depends_on)
+    conditions = {need.condition for need in needs if need.service == origin.service}
+    return "healthy" in conditions and "completed" not in conditions
+
+
 def _with_role(workload: ServiceWorkload, document: SpecDocument, stack: SpecDocument | None) -> ServiceWorkload:
     """Say whether the service is a job, whether another one waits for it, and whether its deploy is over."""
     origin = origin_of(workload.spec)
@@ -380,7 +394,7 @@ def _is_server(workload: ServiceWorkload, stack: SpecDocument | None) -> bool:
     if stack is None or stack.fault or not _declares(stack, workload.spec):
         return not workload.completed_of
     origin = origin_of(workload.spec)
-    if current_deploy(stack).may_keep(origin.service) and origin.options.rollback == "keep":
+    if current_deploy(stack).may_keep(origin.service) and stack_jobs.is_kept(origin.service, origin, stack.history):
         return not workload.completed_of
     return not workload.is_awaited
 
@@ -483,11 +497,11 @@ class StackServiceActuator(ServiceActuator):
 
     async def observe(self, desired: Desired) -> Observed:
         observed = await super().observe(desired)
-        if not (self._deploy.is_shelved and self._live and observed.members) or observed.deployed_elsewhere:
+        if not (self._live and observed.members) or observed.deployed_elsewhere or desired.stopped or desired.removed:
             return observed
-        if desired.stopped or desired.removed:
-            return observed
-        return replace(observed, members=(shelved_jobs.member_of(observed.members[0], *self._live),))
+        if self._deploy.is_shelved:
+            return replace(observed, members=(shelved_jobs.member_of(observed.members[0], *self._live),))
+        return replace(observed, drifted=brokers.unnamed_notice(self.workload.spec, *self._live) or observed.drifted)
 
     def _request(self, live: Service, tasks: Sequence[Task]) -> str:
         return "" if self._deploy.is_shelved else super()._request(live, tasks)
@@ -603,7 +617,19 @@ class StackServiceActuator(ServiceActuator):
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         if self._deploy.orphaned:
             raise NotReadyError(ORPHAN_REMOVED)
-        await self._create(self._labelled(desired.fingerprint), advance)
+        await self._create(await self._overridden(self._labelled(desired.fingerprint), ""), advance)
+
+    async def _overridden(self, spec: JsonObject, hostname: str) -> JsonObject:
+        """The spec that starts new tasks, with its overrides. `hostname` is that of a broker's data, if it has any."""
+        workload, engine = self._ready()
+        if brokers.needs_hostname(workload.spec):
+            return overrides.with_hostname(spec, hostname or brokers.NEW_HOSTNAME)
+        if not workload.is_job:
+            return spec
+        if overrides.inherits_check(spec) and not self._deploy.needs_check:
+            image = await engine.image(image_of(spec))  # the manager may lack it
+            spec = overrides.without_check(spec) if image is None or image.has_health_check else spec
+        return overrides.with_pause(spec)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await self._apply(desired.fingerprint, advance)
@@ -634,6 +660,12 @@ class StackServiceActuator(ServiceActuator):
         force |= is_retry and workload.is_server  # after a change of ports, its exited task would still look current
         desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
         spec = workload.with_restart(stack_service.update_spec(live.spec, desired, changed, force=force))
+        if force or any(one.replaces_tasks for one in changed):
+            spec = await self._overridden(spec, brokers.hostname_of_data(found, tasks))
+        else:
+            spec = overrides.with_marks_of(live.spec, spec)
+            is_take_over = not (changed or workload.owner.owns(found))
+            spec = overrides.with_pause(spec) if workload.is_job and not is_take_over else spec
         if replaces and self._deploy.goes_back and not (is_job(live.spec) or is_retry or self._request(found, tasks)):
             spec = await self._with_running_template(found, tasks, spec)
         await advance(Phase.BEGUN)

@@ -1,0 +1,58 @@
+"""Chooses the host name of a RabbitMQ broker whose stack file gives it no lasting one.
+
+RabbitMQ names its data after its host, and Swarm gives each container a new name: the start of its ID. So each new
+container would start empty, beside the old queues.
+"""
+
+import posixpath
+from collections.abc import Sequence
+
+from skep.model.databases import is_within
+from skep.model.engine import Service, Task
+from skep.model.json import JsonObject, value_at
+from skep.model.spec import WorkloadSpec
+
+NEW_HOSTNAME = "skep-broker"
+"""The name of a new broker. It is the same in every stack, so that a backup fits any. Never change it."""
+
+UNNAMED_BROKER = "UnnamedBroker"
+
+_DATA_FOLDER = "/var/lib/rabbitmq/mnesia"
+_ID_LENGTH = 12
+
+
+def needs_hostname(spec: WorkloadSpec) -> bool:
+    """Whether the service is a single broker that keeps its data, and leaves its name to the container."""
+    variables = dict(spec.env)
+    if spec.hostname or "@" in variables.get("RABBITMQ_NODENAME", "") or (spec.mode == "replicated" and spec.count > 1):
+        return False
+    folder = variables.get("RABBITMQ_MNESIA_BASE") or _DATA_FOLDER
+    targets = (posixpath.normpath(mount.target) for mount in spec.mounts if mount.source and not mount.read_only)
+    is_named = "rabbitmq" in spec.image or "RABBITMQ_MNESIA_BASE" in variables
+    return any(is_within(folder, target) and (is_named or "rabbitmq" in target) for target in targets)
+
+
+def hostname_of_data(live: Service, tasks: Sequence[Task]) -> str:
+    """The host name under which the broker has last written, or "" if no container shows that."""
+    if hostname := _hostname(live.spec):
+        return hostname
+    started = [task for task in tasks if task.container_id]
+    newest = max(started, key=lambda task: (task.runs, task.created_s), default=None)
+    return newest.container_id[:_ID_LENGTH] if newest else ""
+
+
+def unnamed_notice(spec: WorkloadSpec, live: Service, tasks: Sequence[Task]) -> tuple[str, str] | None:
+    """The reason and message for a broker whose data has a name that its stack file must state."""
+    hostname = hostname_of_data(live, tasks) if needs_hostname(spec) else ""
+    if hostname in ("", NEW_HOSTNAME):
+        return None
+    event = "a rebuild" if _hostname(live.spec) else "a reboot"
+    advice = f'Add `hostname: "{hostname}"` to the service, and deploy'
+    return (
+        UNNAMED_BROKER,
+        f"RabbitMQ would start empty after {event}, because it names its data after its host. {advice}",
+    )
+
+
+def _hostname(spec: JsonObject) -> str:
+    return str(value_at(spec, "TaskTemplate", "ContainerSpec", "Hostname") or "")

@@ -1,0 +1,58 @@
+"""RabbitMQ keeps the host name after which it has named its data."""
+
+from typing import Any
+
+import pytest
+
+from skep.planner.stacks.brokers import needs_hostname
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
+from skep.specs.stack_service import workload_of
+from tests.sim.stack_project import Project, changes, simulated
+
+
+async def add_broker(project: Project) -> dict[str, Any]:
+    project.sim.overview = True
+    await project.restart()
+    project.file = {"services": {"mq": {"image": "web:1", "volumes": ["q:/var/lib/rabbitmq"]}}, "volumes": {"q": {}}}
+    return project.file["services"]["mq"]
+
+
+def hostname(project: Project) -> str | None:
+    return project.swarm.services.named("shop_mq").spec["TaskTemplate"]["ContainerSpec"].get("Hostname")
+
+
+async def problem(project: Project) -> str:
+    await project.sim.clock.sleep(90)
+    return next((one.error for one in await project.core.status.problems() if one.reason == "UnnamedBroker"), "")
+
+
+@pytest.mark.parametrize(
+    ("keys", "needs"),
+    [
+        ("image: rabbitmq, volumes: ['q:/var/lib/rabbitmq']", True),
+        ("image: own, volumes: ['/srv/q:/var/lib/rabbitmq/mnesia/']", True),
+        ("image: rabbitmq, volumes: ['q:/q'], environment: [RABBITMQ_MNESIA_BASE=/q/data]", True),
+        ("image: rabbitmq, volumes: ['q:/var/lib/rabbitmq'], environment: [RABBITMQ_NODENAME=a]", True),
+        ("image: rabbitmq, volumes: ['q:/var/lib/rabbitmq'], environment: [RABBITMQ_NODENAME=a@localhost]", False),
+        ("image: rabbitmq, volumes: ['q:/var/lib/rabbitmq'], hostname: mq", False),
+        ("image: rabbitmq, volumes: ['q:/var/lib/rabbitmq'], scale: 3", False),
+        ("image: rabbitmq, volumes: ['q:/etc/rabbitmq']", False),
+        ("image: own, volumes: ['q:/var/lib']", False),
+    ],
+)
+def test_a_broker_needs_a_name_if_it_keeps_data_under_its_containers(keys: str, needs: bool) -> None:
+    text = f"{{services: {{mq: {{{keys}}}}}, volumes: {{q: {{}}}}}}".encode()
+    stack = read_stack(["s.yml"], "shop", Host(lambda path: b"" if ".env" in path else text, {}, "/"))
+    assert needs_hostname(workload_of(stack.contents.services[0], "shop", "")) is needs
+
+
+@simulated
+async def test_a_new_broker_keeps_one_name(project: Project) -> None:
+    broker = await add_broker(project)
+    await project.deploy()
+    assert (hostname(project), await problem(project), changes(await project.deploy())) == ("skep-broker", "", {})
+    for change in ({"deploy": {"labels": {"a": "b"}}}, {"image": "web:2"}):
+        broker |= change
+        await project.deploy()
+        assert (hostname(project), await problem(project)) == ("skep-broker", "")
