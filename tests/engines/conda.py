@@ -32,6 +32,12 @@ MYSQL = {
     "9.6": ("mysql-server=9.6.0", "mysql-client=9.6.0"),
 }
 
+MYSQLDUMP = "mysql-client=9.7.1"
+"""The newest client. conda-forge has no server of that version."""
+
+SQLITE = "sqlite=3.53.4"
+"""A shell that writes `unistr()`, which Debian's does not know."""
+
 MONGODB = ("mongodb=8.0.23", "mongo-tools=100.13.0")
 MONGO_SHELL = ("mongodb=5.0.3",)
 """conda-forge has no `mongosh`, and later versions lack the shell `mongo`."""
@@ -82,6 +88,11 @@ def postgres(major: int, home: str) -> Path:
 def mysql(version: str) -> Path:
     """The folder of a MySQL and its libraries, which run from any place. Fetched at its first use."""
     return cached(f"mysql{version}", MYSQL[version], lambda folder: _install(folder / "env", MYSQL[version])) / "env"
+
+
+def package(pinned: str) -> Path:
+    """The folder of a package and its libraries, which run from any place. Fetched at its first use."""
+    return cached(pinned.partition("=")[0], pinned, lambda folder: _install(folder / "env", [pinned])) / "env"
 
 
 def mongodb(packages: Sequence[str]) -> Path:

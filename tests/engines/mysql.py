@@ -75,11 +75,11 @@ _PROGRAMS = ("mysqld", "mysql", "mysqladmin", "mysqldump")
 _FILES = ("share/mysql/english/*", "share/mysql/charsets/*", "lib/plugin/component_reference_cache.so")
 
 
-def build_like_official(engine: HostEngine, image: str, version: str = "8.4") -> str:
+def build_like_official(engine: HostEngine, image: str, version: str = "8.4", *, has_newest_dump: bool = False) -> str:
     """As Docker's `mysql`, it has a VOLUME, starts as root, reads the same variables, and runs init scripts.
 
     `version` is a key of `conda.MYSQL`. Its `sh` is bash, as there, but the other tools are those of busybox. It has no
-    tables of time zones.
+    tables of time zones. With `has_newest_dump`, its `mysqldump` is that of `conda.MYSQLDUMP`.
     """
     root = conda.mysql(version)
     programs = [*(root / "bin" / name for name in _PROGRAMS), Path("/usr/bin/setpriv"), Path("/bin/bash")]
@@ -93,6 +93,9 @@ def build_like_official(engine: HostEngine, image: str, version: str = "8.4") ->
         Entry(DATA[1:], mode=0o1777),
         Entry("entrypoint", text=_ENTRYPOINT),
     ]
+    if has_newest_dump:
+        client = conda.package(conda.MYSQLDUMP)
+        own += conda.placed(client, [client / "bin/mysqldump"])
     entries = {entry.path: entry for entry in (*example_entries(), *own)}
     settings = (f"VOLUME {DATA}", f"ENV MYSQL_VERSION={version}", 'ENTRYPOINT ["/entrypoint"]', 'CMD ["mysqld"]')
     return engine.import_image(image, list(entries.values()), "EXPOSE 3306", *settings)

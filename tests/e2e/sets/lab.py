@@ -1,5 +1,6 @@
 """Database servers in plain containers, on which the scripts of `x-skep.database` run as in their jobs."""
 
+import os
 import re
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
@@ -10,11 +11,13 @@ from pathlib import Path
 from skep.model.app_jobs import AppRole
 from skep.model.database_images import server_in
 from skep.model.databases import KNOWN_RECIPES, SERVERS, Database, database_named
+from skep.model.downloads import Download
 from skep.model.logs import LogLine
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
 from skep.planner.sets.app_requests import COMMAND_SCRIPT, FOLDER
+from skep.planner.sets.downloads import with_load
 from tests.e2e.waiting import eventually
 from tests.engines import conda, mariadb, mysql, postgres
 from tests.engines.host import HostEngine
@@ -22,11 +25,13 @@ from tests.engines.host import HostEngine
 PG17, PG18, MARIADB = "recipes/postgres:17", "recipes/postgres:18", "recipes/mariadb:11"
 TIMESCALE = "recipes/timescaledb:2-pg17"
 MYSQL = {version: f"recipes/mysql:{version}" for version in conda.MYSQL}
+MYSQLDUMP_9_7 = "recipes/mysql:9.7"
 BUILDERS: dict[str, Callable[[HostEngine, str], str]] = {
     PG17: partial(postgres.build_like_official, major=17),
     PG18: partial(postgres.build_like_official, major=18),
     TIMESCALE: postgres.build_with_timescale,
     MARIADB: mariadb.build_like_official,
+    MYSQLDUMP_9_7: partial(mysql.build_like_official, version="9.6", has_newest_dump=True),
     **{image: partial(mysql.build_like_official, version=version) for version, image in MYSQL.items()},
 }
 CLIENTS = {"postgres": "psql -qAt -v ON_ERROR_STOP=1", "mariadb": "mariadb -N", "mysql": "mysql -N"}
@@ -155,6 +160,23 @@ class Lab:
         server = Server(self, self.started[-1], image, options, variables)
         server.wait()
         return server
+
+    def load_download(self, live: Server, client_words: str) -> "subprocess.CompletedProcess[str]":
+        """Paste the commands that a download of the server's dump prints, and then its client with these words."""
+        name = f"downloaded-{len(self.started)}"
+        self.started.append(name)
+        download = with_load(Download("", "", 0), live.recipe, live.image, name, None)
+        script = f"{' && '.join(download.load)} <dump && {download.shell.replace('-it', '')}{client_words}"
+        env = os.environ | {"DOCKER_HOST": self.engine.endpoint}
+        words = ["sh", "-c", script]
+        return subprocess.run(words, cwd=self.folder, env=env, capture_output=True, text=True, check=False, timeout=600)
+
+    def require_failed_download(self, live: Server, client_words: str) -> None:
+        """Break one statement of the dump. The printed commands must show its error, and fail."""
+        dump = (self.folder / "dump").read_bytes()
+        self.put_dump(dump.replace(b"\nCREATE TABLE ", b"\nCREATE TABLE broken (a nosuchtype);\nCREATE TABLE ", 1))
+        done = self.load_download(live, client_words)
+        assert (done.returncode, "nosuchtype" in done.stderr) == (1, True), done.stderr
 
     def statements(self) -> list[str]:
         """The sorted lines of the dump, without comments and the values that each server or dump makes up."""

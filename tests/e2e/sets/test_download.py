@@ -160,7 +160,7 @@ def test_the_printed_commands_load_the_dump(site: Site) -> None:
     command = ["sh", "-c", f"{load} && {query}"]
     done = subprocess.run(command, env=env, capture_output=True, text=True, check=True, timeout=WITHIN_S)
     assert done.stdout.splitlines()[1:] == ["ü", "second"]
-    assert re.findall("ERROR: +(.*)", done.stderr) == ['role "shop" already exists']
+    assert re.findall("ERROR: +(.*)", done.stderr) == []
     assert "downloads the dump of shop_db" in site.leader.run("events")
 
 

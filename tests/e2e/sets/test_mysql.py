@@ -1,19 +1,15 @@
 """The scripts of `database: mysql` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
 
-import os
-import subprocess
 import time
 
 import pytest
 
 from skep.model.app_jobs import AppRole
 from skep.model.databases import Contents
-from skep.model.downloads import Download
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
-from skep.planner.sets.downloads import with_load
-from tests.e2e.sets.lab import MYSQL, SCHEMAS, FailedError, Lab, Server
+from tests.e2e.sets.lab import MYSQL, MYSQLDUMP_9_7, SCHEMAS, FailedError, Lab, Server
 from tests.e2e.waiting import eventually
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -198,12 +194,23 @@ def test_mysql_says_what_it_cannot_save(lab: Lab) -> None:
 
 @pytest.mark.parametrize("variables", [ROOT, RANDOM], ids=["root", "user"])
 def test_the_commands_of_a_download_load_a_dump(lab: Lab, variables: dict[str, str]) -> None:
-    live = lab.start(MYSQL["8.4"], SCHEMA, **variables)
+    init = """
+        set names utf8mb4;
+        create table orders as select 'größer 🙂' as note;
+        create definer = app view v1 as select * from orders;
+        create definer = app view v2 as select * from v1;
+    """
+    live = lab.start(MYSQL["8.4"], init + (ACCOUNTS if variables is ROOT else ""), **variables)
     live.dump()
-    download = with_load(Download("", "", 0), live.recipe, live.image, "downloaded", None)
-    lab.started.append("downloaded")
-    query = f"{download.shell.replace('-it', '')} -Ne 'select note from shop.v2 limit 1; select @@event_scheduler'"
-    command = ["sh", "-c", f"{' && '.join(download.load)} <dump && {query}"]
-    env = os.environ | {"DOCKER_HOST": lab.engine.endpoint}
-    output = subprocess.check_output(command, cwd=lab.folder, env=env, text=True, timeout=600)
-    assert output.endswith("\ngrößer 🙂\nOFF\n")
+    query = " -Ne 'select note from shop.v2 limit 1; select @@event_scheduler'"
+    done = lab.load_download(live, query)
+    assert (done.returncode, done.stdout.endswith("\ngrößer 🙂\nOFF\n")) == (0, True), done.stderr
+    lab.require_failed_download(live, query)
+
+
+@pytest.mark.parametrize("variables", [ROOT, RANDOM], ids=["root", "user"])
+def test_the_dump_of_9_7_has_no_error_about_masking_policies(lab: Lab, variables: dict[str, str]) -> None:
+    live = lab.start(MYSQLDUMP_9_7, SCHEMA, **variables)
+    assert "Ver 9.7" in live.sh("mysqldump --version")
+    assert live.dump() == Done()
+    assert lab.start_copy(MYSQLDUMP_9_7, **variables).load().contents == Contents(1, 5, 5, ("shop",))

@@ -1,18 +1,13 @@
 """The scripts of `x-skep.database` on real servers, in plain containers. `test_databases.py` uses a Swarm."""
 
-import os
-import subprocess
-
 import pytest
 import yaml
 
 from skep.model.app_jobs import AppRole
 from skep.model.databases import KNOWN_RECIPES, Contents
-from skep.model.downloads import Download
 from skep.model.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
-from skep.planner.sets.downloads import with_load
 from tests.e2e.sets.conftest import RECIPES as OLD_RECIPES
 from tests.e2e.sets.lab import MARIADB, PG17, PG18, SCHEMAS, TIMESCALE, FailedError, Lab, Server
 from tests.e2e.waiting import eventually
@@ -374,11 +369,19 @@ def test_mariadb_loads_by_hand_past_a_missing_plugin(lab: Lab) -> None:
 
 def test_the_commands_of_a_download_load_a_dump_of_mariadb(lab: Lab) -> None:
     live = lab.start(MARIADB, MARIADB_ROOT_PASSWORD="first", **MARIA_APP)
-    live.sql("create table shop.orders as select 7 as id; create user reports; grant select on shop.orders to reports")
+    live.sql(MARIA_SHOP)
     live.dump()
-    download = with_load(Download("", "", 0), "mariadb/1", MARIADB, "downloaded", None)
-    lab.started.append("downloaded")
-    query = f"{download.shell.replace('-it', '')}first -Ne 'select id from shop.orders'"
-    command = ["sh", "-c", f"{' && '.join(download.load)} <dump && {query}"]
-    env = os.environ | {"DOCKER_HOST": lab.engine.endpoint}
-    assert subprocess.check_output(command, cwd=lab.folder, env=env, text=True, timeout=600).endswith("\n7\n")
+    query = "first -Ne 'select id from `bill ``ing`.bills; show grants for reports'"
+    done = lab.load_download(live, query)
+    assert (done.returncode, "\n1\n" in done.stdout, "count_orders" in done.stdout) == (0, True, True), done.stderr
+    lab.require_failed_download(live, query)
+
+
+def test_the_commands_of_a_download_load_a_dump_of_postgresql(lab: Lab) -> None:
+    live = lab.start(PG17, POSTGRES_PASSWORD="secret")
+    live.sql(SHOP)
+    live.dump()
+    query = " -Atc 'select count(*) from orders'"
+    done = lab.load_download(live, query)
+    assert (done.returncode, done.stdout.endswith("\n3\n"), done.stderr) == (0, True, ""), done.stderr
+    lab.require_failed_download(live, query)

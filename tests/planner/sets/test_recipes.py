@@ -90,16 +90,42 @@ def test_only_a_failed_load_names_the_way_by_hand(recipe: str) -> None:
     assert "by hand" not in message(AppRole.DUMP)
 
 
-def test_a_download_loads_as_a_superuser_with_a_space(tmp_path: Path) -> None:
+WHOLE = "-- skep: end of dump\n"
+
+
+def load_download(folder: Path, recipe: str, client: str, dump: str = WHOLE) -> "subprocess.CompletedProcess[str]":
+    """Run the printed load, with the script `client` in place of the database's."""
     programs = {
         "docker": 'shift 3; POSTGRES_USER="shop owner" exec "$@"',
-        "pg_isready": "true",
-        "psql": 'printf "%s\\n" "$@"',
+        **dict.fromkeys(("pg_isready", "mariadb-admin", "mysqladmin"), "true"),
+        **dict.fromkeys(("psql", "mariadb", "mysql"), client),
     }
     for name, text in programs.items():
-        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
-        (tmp_path / name).chmod(0o755)
-    _, load = with_load(Download("", "", 0), "postgres/1", "postgres:17", "copy", None).load
-    command = ["sh", "-c", load.replace("cd /tmp", f"cd {tmp_path}")]
-    printed = subprocess.check_output(command, input="", env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
-    assert printed.splitlines()[:3] == ["-U", "shop owner", "-d"]
+        (folder / name).write_text(f"#!/bin/sh\n{text}\n")
+        (folder / name).chmod(0o755)
+    _, load = with_load(Download("", "", 0), recipe, "image", "copy", None).load
+    command = ["sh", "-c", load.replace("cd /tmp", f"cd {folder}")]
+    env = {"PATH": f"{folder}:{os.defpath}"}
+    return subprocess.run(command, input=dump, env=env, capture_output=True, text=True, check=False)
+
+
+def test_a_download_loads_as_a_superuser_with_a_space(tmp_path: Path) -> None:
+    done = load_download(tmp_path, "postgres/1", 'printf "%s\\n" "$@"')
+    assert done.stderr.splitlines()[:3] == ["-U", "shop owner", "-d"]
+
+
+@pytest.mark.parametrize("recipe", KNOWN_RECIPES)
+@pytest.mark.parametrize(
+    ("client", "dump", "code"),
+    [
+        ("echo a warning >&2", WHOLE, 0),
+        ("echo ERROR: no such type >&2", WHOLE, 1),
+        ("exit 2", WHOLE, 1),
+        ("true", "half of it", 1),
+    ],
+)
+def test_the_load_of_a_download_fails_after_errors(
+    tmp_path: Path, recipe: str, client: str, dump: str, code: int
+) -> None:
+    done = load_download(tmp_path, recipe, client, dump)
+    assert (done.returncode, "ERROR" in done.stderr) == (code, bool(code))

@@ -7,6 +7,8 @@ The dump has the accounts as statements, and then all databases but those of the
 from skep.model.database_servers.record import (
     ALL_ACCOUNTS,
     DATABASES_AS_ARGUMENTS,
+    END_OF_ACCOUNTS,
+    GRANTS_LAST,
     DatabaseServer,
     Layout,
     LocalCopy,
@@ -22,8 +24,9 @@ _LOCAL_COPY = LocalCopy(
     variables=("MARIADB_ROOT_PASSWORD=copy",),
     is_ready="mariadb-admin -h 127.0.0.1 -pcopy ping",
     load_suffix="copy",
+    harmless_error="",
     client=("mariadb", "-p"),
-    notes=("grants on tables fail at first, and succeed at the end. root gets its password of the backup's time",),
+    notes=("root gets its password of the backup's time",),
 )
 
 
@@ -127,8 +130,6 @@ A dump uses some objects before it creates them, so `load_rest` makes stand-ins.
 The load is lenient, because a server may hold tables that are too wide, and rows that fail a check, from an import.
 """
 
-_END_OF_ACCOUNTS = "-- skep: end of accounts"
-
 DUMP = rf"""
 databases=$(sql -e "select schema_name from {_DATABASES} order by 1") ||
     die "the dump logs in as root@'%' with the service's MARIADB_ROOT_PASSWORD, which must be that of the database"
@@ -143,7 +144,7 @@ unsafe=$(names "$tables
 public=$(run_each "select 'show grants for public;' from mysql.user where {_PUBLIC}") || exit
 dump() {{
     skep_client mariadb-dump --system=users --insert-ignore || return
-    printf '%s\n' "$public" | sed '/./s/$/;/' && echo '{_END_OF_ACCOUNTS}' || return
+    printf '%s\n' "$public" | sed '/./s/$/;/' && echo '{END_OF_ACCOUNTS}' || return
     [ $# = 0 ] || skep_client mariadb-dump --single-transaction --routines --events --hex-blob \
         --max-allowed-packet=1G --databases -- "$@"
 }}
@@ -158,7 +159,7 @@ finish_dump
 LOAD = rf"""
 require_whole
 read_accounts() {{
-    while IFS= read -r line && [ "$line" != '{_END_OF_ACCOUNTS}' ]; do
+    while IFS= read -r line && [ "$line" != '{END_OF_ACCOUNTS}' ]; do
         case $line in 'GRANT PROXY ON '*' TO `root`@'*) ;; *) printf '%s\n' "$line";; esac
     done
 }}
@@ -194,7 +195,7 @@ finish_load
 """
 """Such a dump has no accounts, so the copy keeps those of its variables and init scripts."""
 
-BY_HAND = f"{{ {_WITHOUT_LOCKS} DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | mariadb --force -p"
+BY_HAND = f"{GRANTS_LAST} | {_WITHOUT_LOCKS} | mariadb --force -p"
 """It needs a single session, because the dump changes root's password."""
 
 SERVER = DatabaseServer(

@@ -14,6 +14,8 @@ from skep.model.database_images import server_in, tag_of
 from skep.model.database_servers.record import (
     ALL_ACCOUNTS,
     DATABASES_AS_ARGUMENTS,
+    END_OF_ACCOUNTS,
+    GRANTS_LAST,
     DatabaseServer,
     Layout,
     LocalCopy,
@@ -30,8 +32,9 @@ _LOCAL_COPY = LocalCopy(
     variables=("MYSQL_ROOT_PASSWORD=copy",),
     is_ready="mysqladmin -h 127.0.0.1 -pcopy ping",
     load_suffix="copy",
+    harmless_error="",
     client=("mysql", "--default-character-set=utf8mb4", "-pcopy"),
-    notes=("grants on tables fail at first, and succeed at the end. No event runs until the container restarts",),
+    notes=("no event runs until the container restarts",),
 )
 
 
@@ -114,8 +117,6 @@ _OTHER_ACCOUNTS = """mysql.user where user not in ('mysql.sys', 'mysql.session',
     and not (user = 'root' and (host in ('localhost', '%') or concat('root@', host) = current_user()))"""
 """All accounts but those that the image makes for the server and for root."""
 
-_END_OF_ACCOUNTS = "-- skep: end of accounts"
-
 _PLUGIN = "-- skep: logs in with"
 """Starts a dump's first line, which names the plugin of the account that has made it. Old clients know only one."""
 
@@ -145,7 +146,7 @@ printf '%s\n' "$login" | sed -E "s/.* IDENTIFIED WITH '([a-z0-9_]+)'.*/{_PLUGIN}
 """
 
 _DUMP_DATABASES = rf"""
-echo '{_END_OF_ACCOUNTS}'
+echo '{END_OF_ACCOUNTS}'
 unsafe=$(names "select concat(table_schema, '.', table_name) name from {_TABLES} and engine <> 'InnoDB'") || exit
 {DATABASES_AS_ARGUMENTS}
 if [ $# != 0 ]; then
@@ -234,6 +235,9 @@ missing=$(missing_databases "$datadir")
 printf '%s\n' "$grants" | sed -n '1s/.* TO \(`.*`\).*/CREATE USER IF NOT EXISTS \1 ACCOUNT LOCK;/p' &&
     printf '%s\n' "$grants" | sed -n '/^GRANT [A-Z]/s/$/;/p' || exit
 dump() {{
+    if command mysqldump --no-defaults --help | grep -q -e --skip-masking-policies; then
+        set -- --skip-masking-policies "$@"
+    fi
     skep_client mysqldump "$@" && return
     say "If MYSQL_USER may not read a routine, run GRANT SHOW_ROUTINE ON *.* TO that account as root, or $as_root"
     return 1
@@ -241,6 +245,9 @@ dump() {{
 {_DUMP_DATABASES}
 """
 """The account's grants are saved, but not its roles, which are accounts too. The image creates it with its password.
+
+Since 9.7, `mysqldump` reports an error if the account may not list the server's masking policies, even if it has none.
+Older versions refuse the option that skips them.
 
 The errors say MYSQL_USER for its name, because skep hides the values of variables in them.
 """
@@ -299,7 +306,7 @@ its rights. The real account would not do: its grants may need those same views,
 _BEGIN_OWN_LOAD = rf"""
 require_whole
 {_BEGIN_LOAD}
-read_accounts() {{ while IFS= read -r line && [ "$line" != '{_END_OF_ACCOUNTS}' ]; do printf '%s\n' "$line"; done; }}
+read_accounts() {{ while IFS= read -r line && [ "$line" != '{END_OF_ACCOUNTS}' ]; do printf '%s\n' "$line"; done; }}
 set_plugin() {{
     [ "$(sql -e "select plugin <> '$plugin' from mysql.user where user = '$1' and host = '%'")" = 1 ] || return 0
     password=$(printf %s "$MYSQL_PWD" | sed "s/['\\\\]/&&/g")
@@ -363,7 +370,7 @@ end_load
 """Such a dump has no accounts, so the copy keeps its own. MySQL 5.7 gives its routines a mode that 8.0 refuses."""
 
 BY_HAND = (
-    f"{{ cat DUMP; sed '/^{_END_OF_ACCOUNTS}/q' DUMP; }} | mysql --force --binary-mode --default-character-set=utf8mb4 "
+    f"{GRANTS_LAST} | mysql --force --binary-mode --default-character-set=utf8mb4 "
     "--init-command='set innodb_strict_mode = 0, global event_scheduler = off, "
     "global log_bin_trust_function_creators = 1' -p"
 )

@@ -45,11 +45,12 @@ def _local_copy(variables: Variables) -> LocalCopy:
     # Grants of roles name the first superuser, so the copy must have the same one.
     user = variables.get("POSTGRES_USER") or "postgres"
     return LocalCopy(
-        variables=(f"POSTGRES_USER={user}", "POSTGRES_DB=postgres", "POSTGRES_PASSWORD=copy"),
+        variables=(f"POSTGRES_USER={user}", "POSTGRES_DB=postgres", "POSTGRES_PASSWORD=copy", "LC_MESSAGES=C"),
         is_ready="pg_isready -h 127.0.0.1",
         load_suffix=" -q -o /dev/null",
+        harmless_error="ERROR: *role .* already exists",
         client=("psql", "-U", user, "postgres"),
-        notes=(f"the load reports that role {user} exists already, which does no harm",),
+        notes=(),
     )
 
 
@@ -211,7 +212,10 @@ finish_load
 """
 """An archive has one database and no roles, so the copy keeps what its init scripts have made."""
 
-BY_HAND = "PGOPTIONS='-c timescaledb.restoring=on' psql -U \"${POSTGRES_USER:-postgres}\" -d postgres -f DUMP"
+BY_HAND = (
+    "PGOPTIONS='-c timescaledb.restoring=on -c default_transaction_read_only=off' "
+    'psql -U "${POSTGRES_USER:-postgres}" -d postgres -f DUMP'
+)
 
 SERVER = DatabaseServer(
     image_fault=lambda _image: "",

@@ -16,6 +16,18 @@ A here-document may need a temporary file. In a read-only container, bash would 
 """
 
 
+END_OF_ACCOUNTS = "-- skep: end of accounts"
+"""The line that parts the accounts from the databases, in a dump of MySQL or MariaDB."""
+
+_GRANT_ON_OBJECT = "^GRANT .* ON .*[^*] TO "
+
+GRANTS_LAST = (
+    f"{{ sed '1,/^{END_OF_ACCOUNTS}/{{/{_GRANT_ON_OBJECT}/d;}}' DUMP; "
+    f"sed -n '/^{END_OF_ACCOUNTS}/q; /{_GRANT_ON_OBJECT}/p' DUMP; }}"
+)
+"""Prints such a DUMP with its grants on tables and routines at the end, since they fail before their objects exist."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recipe:
     """One version of the scripts that dump and load a server.
@@ -50,6 +62,7 @@ class LocalCopy:
     variables: its environment, as `NAME=VALUE`.
     is_ready: a command that succeeds once the server listens on TCP, which the image's temporary first one does not.
     load_suffix: completes a recipe's `by_hand`, so that it asks nothing and prints only errors.
+    harmless_error: a pattern for sed that matches the error which each load has, if any.
     client: the words of an interactive client.
     notes: what the user should know about the load.
     """
@@ -57,6 +70,7 @@ class LocalCopy:
     variables: tuple[str, ...]
     is_ready: str
     load_suffix: str
+    harmless_error: str
     client: tuple[str, ...]
     notes: tuple[str, ...]
 

@@ -164,18 +164,27 @@ def with_load(download: Download, recipe: str, image: str, container: str, spec:
     """Add the commands that load a dump into a new container.
 
     That has no network, so its password guards nothing, and jobs in the database reach no live system. The load waits
-    for TCP, on which the image's temporary first server does not listen.
+    for TCP, on which the image's temporary first server does not listen. The image's init scripts are hidden, since the
+    dump has all that they would create.
     """
     copy = SERVERS[server_of(recipe)].local_copy(dict(spec.env if spec else ()))
-    load = KNOWN_RECIPES[recipe].by_hand + copy.load_suffix
+    load = _checked(KNOWN_RECIPES[recipe].by_hand + copy.load_suffix, copy.harmless_error)
     notes = list(copy.notes)
     if is_build(image):
         notes.append(f"no registry has {readable(image)}. Build it here, and put its name in place of IMAGE")
         image = "IMAGE"
     options = [word for variable in copy.variables for word in ("-e", variable)]
-    start = shlex.join(["docker", "run", "-d", "--name", container, "--network", "none", *options, image])
+    isolation = ("--network", "none", "--tmpfs", "/docker-entrypoint-initdb.d")
+    start = shlex.join(["docker", "run", "-d", "--name", container, *isolation, *options, image])
     script = f"cd /tmp && cat >DUMP && until {copy.is_ready} >/dev/null 2>&1; do sleep 1; done && {load}"
     quoted = script.replace("$", r"\$").replace('"', r"\"")  # double quotes keep its single ones readable
     commands = (start, f'docker exec -i {container} sh -c "{quoted}"')
     shell = shlex.join(["docker", "exec", "-it", container, *copy.client])
     return replace(download, load=commands, shell=shell, notes=tuple(notes))
+
+
+def _checked(load: str, harmless_error: str) -> str:
+    """Make a load fail at its end if it has had errors. Its client goes on after them, and exits with 0."""
+    whole = f"tail DUMP | grep -aq 'skep: end of dump' && {load} || echo ERROR: the dump or its load is cut off"
+    shown = f" | sed '/{harmless_error}/d'" if harmless_error else ""
+    return f"{{ {whole}; }} 2>&1{shown} | tee LOG >&2 && if grep -aq ERROR LOG; then exit 1; fi"
