@@ -88,6 +88,13 @@ def test_the_memory_limits_the_orders_that_run_at_a_time(start: Start, free_kib:
     assert max(accumulate(1 if event == "start" else -1 for event in batch.events())) == slots
 
 
+def test_a_batch_keeps_to_its_share_of_the_logins(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SKEP_SLOTS", "1")
+    batch = start(2**30, [0] * 3)
+    assert batch.finish() == (0, [0] * 3)
+    assert batch.events() == ["start", "end"] * 3
+
+
 @pytest.mark.parametrize(
     ("codes", "code", "next_code"), [([3, 0, 0], 3, 0), ([3, 1, 0], 1, None), ([11, 11, 0, 3], 11, None)]
 )

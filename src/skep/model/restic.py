@@ -65,6 +65,11 @@ class Repository:
         """Its path on the nodes, or "" if it is on a server."""
         return self.url if self.url.startswith("/") else ""
 
+    @property
+    def is_sftp(self) -> bool:
+        """Whether its jobs log in with SSH. The key tells that even if the address is a secret."""
+        return self.url.startswith("sftp:") or SSH_KEY in (*self.secrets, *self.files)
+
     def __str__(self) -> str:
         return self.url or "(secret)"
 
@@ -411,12 +416,16 @@ class Listing:
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """The measure of a volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created."""
+    """The measure of a volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created.
+
+    files: its number of files and folders.
+    """
 
     exists: bool
     is_empty: bool
     size_bytes: int
     free_bytes: int
+    files: int = 0
 
 
 class Cause(StrEnum):

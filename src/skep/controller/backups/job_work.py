@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from skep.controller.backups.sftp_logins import LoginsTakenError
 from skep.controller.loop.late_calls import LATE_S
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.restic import Cause, JobFailure, JobState
@@ -94,9 +95,14 @@ class JobWork(Generic[Stored]):
 
     @contextmanager
     def creating(self, job: str) -> Iterator[None]:
-        """Wrap the request that creates a job. A rejection becomes its outcome, and no response puts it in doubt."""
+        """Wrap the request that creates a job. A rejection becomes its outcome, and no response puts it in doubt.
+
+        The wait for a login is no stall: the jobs that have the logins have time limits of their own.
+        """
         try:
             yield
+        except LoginsTakenError:
+            self.note_progress()
         except RejectedError as error:
             self.refused[job] = JobState(JobFailure(Cause.NOT_STARTED, str(error)))
         except UnavailableError:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from skep.controller.backups.job_states import JobReading
+from skep.controller.backups.sftp_logins import SftpLogins
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
@@ -30,6 +31,7 @@ from skep.model.restic import (
     CopyVolume,
     FetchBuild,
     Forget,
+    Idle,
     JobFailure,
     JobState,
     Listing,
@@ -106,12 +108,13 @@ class ResticJobs:
         self._progress: dict[str, tuple[float, Sequence[LogLine]]] = {}
         """By job, the monotonic time at which its log was last read, and the lines that this gave."""
         self._passing: dict[str, Order] = {}
+        self._logins = SftpLogins(clock)
         self.listeners: list[Callable[[Repository, Order, JobState], Awaitable[None]]] = []
 
     async def create(self, *orders: Order) -> None:
         """Create the job of one order or of a batch, unless it exists. Raises RejectedError if it cannot start.
 
-        On a plain Engine this may have to pull the image.
+        On a plain Engine this may have to pull the image. LoginsTakenError means that it must wait for other jobs.
         """
         for order in orders:
             self._require_allowed(order.action)
@@ -119,11 +122,12 @@ class ResticJobs:
         self._progress.pop(first.name, None)  # the log of a removed job has results that the new one must earn again
         site = await self._site(first)
         repository = next(filter(None, map(self._repository, orders)), None)
+        slots = self._logins.take(orders, repository, is_urgent=first.name in self._passing or _is_awaited(first))
         for name, driver in self._drivers(first, site).items():
             own = {HELPER_LABEL: _PASSING} if first.name in self._passing else _stored_labels(orders, site)
             labels = {**self._jobs.labels(name), **own}
             missing = () if name == first.name else _read_volumes(orders)  # a measurement's second job mounts none
-            inputs = JobInputs(orders, repository, self._image.name, site.origin, labels, missing)
+            inputs = JobInputs(orders, repository, self._image.name, site.origin, labels, missing, slots)
             if site.source:
                 job = await self._on_engine(inputs, site.source)
             else:
@@ -165,6 +169,7 @@ class ResticJobs:
         for driver in self._drivers(order, await self._site(order)).values():
             await driver.remove()
         self._progress.pop(order.name, None)
+        self._logins.give_back(order.name)
 
     async def access_fault(self, cluster: str, name: str) -> str:
         """Why no job in this Swarm could reach the repository, or ""."""
@@ -388,7 +393,9 @@ class ResticJobs:
         first = orders[0]
         part = reading.part
         if part.end:
+            self._logins.give_back(first.name)
             return [await reading.after_end(order, self._used_by(order), part.end) for order in orders]
+        self._logins.keep(orders, None if isinstance(first.action, Measure | CopyVolume) else self._used_by(first))
         if part.has_started:
             log = await self._recent_log(first, reading)
             return [await reading.while_running(order, self._used_by(order), log) for order in orders]
@@ -415,6 +422,12 @@ def _may_be_in_outage(action: Action) -> bool:
     if isinstance(action, Backup):
         return action.read_all or bool(action.parent)
     return action.read_all if isinstance(action, Restore) else isinstance(action, CopyVolume)
+
+
+def _is_awaited(order: Order) -> bool:
+    """Whether stopped services or a download wait for this job."""
+    fills_real_volume = isinstance(order.action, Restore) and not order.owner
+    return order.holds_services or fills_real_volume or isinstance(order.action, Idle)
 
 
 def _read_volumes(orders: Sequence[Order]) -> set[str]:

@@ -34,7 +34,7 @@ SLOTS_MIN = 2
 """The orders that run at a time on any node, so that one large volume does not hold up all others."""
 
 SLOTS_MAX = 8
-"""The most orders that run at a time. An SFTP server begins to refuse logins at ten at once."""
+"""The most orders that run at a time. The variable SKEP_SLOTS may allow fewer, even fewer than SLOTS_MIN."""
 
 _STATE = "/dev/shm/batch"  # in memory, since the disk may be full
 
@@ -43,7 +43,7 @@ script=$1; shift
 mkdir {_STATE} && touch {_STATE}/results && mkfifo {_STATE}/slots || exit
 exec 3<>{_STATE}/slots
 free_kib=$(sed -n 's/^MemAvailable: *\([0-9]*\).*/\1/p' /proc/meminfo)
-for slot in $(seq {SLOTS_MAX}); do
+for slot in $(seq "${{SKEP_SLOTS:-{SLOTS_MAX}}}"); do
     if [ "$slot" -le {SLOTS_MIN} ] || [ $((slot * {SLOT_KIB})) -le "${{free_kib:-0}}" ]; then echo >&3; fi
 done
 label() {{

@@ -15,7 +15,7 @@ from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
-from skep.planner.backups.restic_batches import BATCH_SCRIPT, BatchEntry, batch_arguments
+from skep.planner.backups.restic_batches import BATCH_SCRIPT, SLOTS_MAX, BatchEntry, batch_arguments
 from skep.planner.backups.restic_reads import READ_FOLDER, SHORT_READS, SPACE_DIVISOR
 from skep.planner.backups.restic_tags import (
     BUILDS,
@@ -120,8 +120,9 @@ flush() {{ [ -z "$SKEP_WRITES" ] || {{ sync -f "$SKEP_ROOT$SKEP_WRITES" & wait $
 case $1 in
 measure)
     [ -d "$2" ] || {{ stat -f -c '{{"blocks":%a,"block":%S}}' /cache; exit; }}
-    size=$(du -sk "$2" 2>/dev/null | cut -f1) entries=$(ls -A "$2" | wc -l)
-    stat -f -c '{{"blocks":%a,"block":%S,"kib":'"$size"',"entries":'"$entries}}" "$2"; exit;;
+    used=$(du -ak "$2" 2>/dev/null | awk 'END {{ print "\\"kib\\":" $1 ",\\"files\\":" NR - 1 }}')
+    entries=$(ls -A "$2" | wc -l)
+    stat -f -c '{{"blocks":%a,"block":%S,'"$used"',"entries":'"$entries}}" "$2"; exit;;
 idle) sleep 604800 & wait $!; exit;;
 init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
 backup)
@@ -198,6 +199,7 @@ class JobInputs:
     orders: a single one, or those of a batch.
     origin: the ID of the Swarm or plain Engine.
     missing: the volumes that are not to be mounted for reading, because they do not exist.
+    slots: the most orders of a batch that may run at a time.
     """
 
     orders: Sequence[Order]
@@ -206,6 +208,7 @@ class JobInputs:
     origin: str
     labels: Mapping[str, str]
     missing: Collection[str] = ()
+    slots: int = SLOTS_MAX
 
     @property
     def first(self) -> Order:
@@ -259,6 +262,7 @@ def _container(inputs: JobInputs, secrets: Mapping[str, str], entrypoint: str, a
     if inputs.first.place:
         command = ["sh", "-c", BATCH_SCRIPT, "batch", SCRIPT]
         words: Sequence[str] = batch_arguments(_batch_entries(inputs))
+        variables["SKEP_SLOTS"] = str(inputs.slots)
     else:
         command = ["sh", "-c", SCRIPT, "restic"]
         words = _arguments(inputs.first, inputs.origin)
