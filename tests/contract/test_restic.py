@@ -130,6 +130,7 @@ async def a_measurement_tells_empty_from_filled(bed: Bed) -> None:
         space = await bed.run(Measure(volume), "")
         assert isinstance(space, Space), space
         assert (space.exists, space.is_empty, space.size_bytes == 0) == (True, is_empty, is_empty)
+        assert space.files == (0 if is_empty else 1)
 
 
 async def retention_takes_only_this_clusters_backups(bed: Bed) -> None:

@@ -392,7 +392,8 @@ class _Job:
         is_shared = bool(writers(self.host, self.volume))
         for done in range(ticks):
             total = 1 if key == "bytes_skipped" else size_bytes  # only the changed files that it has found so far
-            self._print({"message_type": "status", "total_bytes": total, key: size_bytes * done // ticks})
+            counts = {"total_bytes": total, key: size_bytes * done // ticks, "seconds_remaining": ticks - done}
+            self._print({"message_type": "status", **counts})
             yield
             is_shared = is_shared or bool(writers(self.host, self.volume))
             yield from self._reach("Load(<data/0123456789>)", writes=key == "bytes_done")
@@ -413,6 +414,7 @@ class _Job:
         yield
         content, disk = self._content(), {"blocks": self.restic.free_bytes[self.host.name], "block": 1}
         used = {"kib": -(-content.size_bytes // 1024), "entries": len(content.rows) or int(content.torn)}
+        used["files"] = len(content.rows)
         self._print(disk | used if self.volume else disk)
 
     def _idle(self) -> Steps:

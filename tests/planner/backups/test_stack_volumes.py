@@ -38,6 +38,14 @@ def test_the_estimate_of_a_stop(log: TransferItem, last_s: float, estimate: str,
     assert (estimate in first, bool(warnings)) == (True, warns), first
 
 
+def test_many_small_files_lengthen_the_estimate_of_a_stop() -> None:
+    uploads = TransferItem("uploads", size_bytes=800_000_000)
+    [counted, past_deadline] = stack_volumes.stop_notes([uploads], 60, 1, 0, {"uploads": 200_000})
+    assert ("about 2m4s" in counted, "200,000 files" in counted, "deadline" in past_deadline) == (True, True, True)
+    [uncounted] = stack_volumes.stop_notes([uploads], 60, 1, 0)
+    assert "13s for 763MiB of data, and 1s more for each 1,800 files" in uncounted
+
+
 A, B, DOWN = node("a"), node("b"), node("a", "data", state="down")
 APART, SHARED = (declared("data"), replace(declared("log"), name="web")), declared("data", "log")
 TARGETS = {

@@ -7,7 +7,7 @@ until its last job is removed.
 
 import asyncio
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
 
@@ -24,6 +24,7 @@ from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
 from skep.planner.backups import batches, orders, steps
+from skep.planner.backups.progress import Count, StepCounts, counted, sum_of
 from skep.planner.backups.records import with_progress
 from skep.planner.backups.reports import end_event
 from skep.planner.backups.steps import TransferFacts, Wait
@@ -43,6 +44,7 @@ class _Work(JobWork[StoredTransfer]):
 
     kills: KillWatch = field(kw_only=True)
     observed_s: float = -math.inf
+    counts: StepCounts = field(default_factory=StepCounts)
 
 
 class TransferDriver:
@@ -163,7 +165,7 @@ class TransferDriver:
 
     async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Look for files that the stop would delete. That takes time, so the facts are then observed again."""
-        self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, {}))
+        self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, Count()))
         check = await self._cluster_volumes.stops.prepare(
             stored, facts.observed or await self._cluster_volumes.observe(stored)
         )
@@ -225,7 +227,8 @@ class TransferDriver:
                 self._wake(Key(Kind.WORKLOAD, name))
         if waits and waits[0].limit_s == math.inf:  # this time must not count against the limit of a later wait
             work.note_progress()
-        self._records.show(transfer, _progress(stored, waits[0], facts.jobs) if waits else None)
+        work.counts = counted(work.counts, stored, facts.jobs)
+        self._records.show(transfer, _progress(stored, waits[0], sum_of(work.counts, stored)) if waits else None)
         if after and not after.transfer.is_active:
             if not transfer.stack:
                 await self._event_log.announce(f"cluster/{transfer.cluster}", *end_event(after.transfer))
@@ -311,14 +314,6 @@ def _key(transfer: Transfer) -> str:
     return f"{transfer.cluster}/{transfer.volume} {transfer.id}"
 
 
-def _progress(stored: StoredTransfer, wait: Wait, jobs: Mapping[str, JobState | None]) -> TransferProgress:
+def _progress(stored: StoredTransfer, wait: Wait, count: Count) -> TransferProgress:
     """The progress that users see while a step waits."""
-    step = stored.transfer.step
-    states = [state for state in jobs.values() if state]
-    done = sum(state.done_bytes for state in states)
-    total = sum(state.total_bytes for state in states)
-    # A read reports no total, and that of a restore grows while it compares files. The snapshots' size stands in.
-    if step is TransferStep.READ or (total and step in (TransferStep.FIRST_RESTORE, TransferStep.RESTORE)):
-        volumes = {job.volume for job in stored.present_jobs}
-        total = max(total, sum(item.size_bytes or 0 for item in stored.items if item.volume in volumes))
-    return TransferProgress(step, wait.why, min(done, total) if step is TransferStep.READ else done, total)
+    return TransferProgress(stored.transfer.step, wait.why, count.done, count.total)

@@ -108,11 +108,14 @@ class StackVolumes:
             return []
         cluster = stored.transfer.cluster
         last_s = stack_volumes.last_outage_s(stored, self.records.of_stack(cluster, stored.transfer.stack))
-        if not last_s:
-            spaces = await self._measure(cluster, [item for item in stored.items if item.is_stopped])
-            sizes = {volume: space.size_bytes for volume, space in spaces.items() if isinstance(space, Space)}
-            stored = stored.with_items(replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items)
-        return [*stack_volumes.stop_notes(stored.items, stored.stop_s, services, last_s)]
+        if last_s:
+            return [*stack_volumes.stop_notes(stored.items, stored.stop_s, services, last_s)]
+        spaces = await self._measure(cluster, [item for item in stored.items if item.is_stopped])
+        measured = {volume: space for volume, space in spaces.items() if isinstance(space, Space)}
+        sizes = {volume: space.size_bytes for volume, space in measured.items()}
+        files = {volume: space.files for volume, space in measured.items()}
+        items = [replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items]
+        return [*stack_volumes.stop_notes(items, stored.stop_s, services, 0.0, files)]
 
     async def _measure(self, cluster: str, items: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
         """Measure each volume on its target, or in a backup on its present node."""

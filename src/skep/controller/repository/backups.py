@@ -134,12 +134,14 @@ class TransferRecords:
         """The record of a volume, including an active transfer of it that is stored with another volume.
 
         While a transfer of the volume is active, the record hides its damage, because the transfer may fix that.
+        The damage of an earlier restore stays until it is fixed.
         """
         document = self.document(cluster, volume)
         joined = [other for other in self._active(cluster) if volume in other.volumes and other.volume != volume]
         transfers = (*joined, *(self._shown(stored.transfer) for stored in document.transfers))
         of_live_copy = (transfer for transfer in transfers if not transfer.is_of_old_copy)
         is_written = any(transfer.is_active and volume in transfer.volumes for transfer in of_live_copy)
+        was_damaged = is_written and bool(document.damage) and self._has_found_partial(cluster, volume)
         return TransferRecord(
             cluster,
             volume,
@@ -148,13 +150,18 @@ class TransferRecords:
             None if document.lost_with else document.last_good,
             document.size_bytes,
             document.old_copies,
-            "" if is_written else document.damage,
+            "" if is_written and not was_damaged else document.damage,
             lost_backup=document.last_good if document.lost_with else None,
             excused_s=document.excused_s,
             unfrozen_due_s=document.unfrozen_due_s,
             unfrozen=document.unfrozen,
             parents=document.parents,
         )
+
+    def _has_found_partial(self, cluster: str, volume: str) -> bool:
+        """Whether an active transfer of the volume has begun on a copy that was incomplete already."""
+        own = (stored for document in self.open(cluster) for stored in document.transfers if stored.transfer.is_active)
+        return any(item.volume == volume and item.was_partial for stored in own for item in stored.items)
 
     def all(self) -> list[TransferRecord]:
         return [self.of(*key) for key in sorted(self._keys())]

@@ -191,6 +191,8 @@ def progress(order: Order, repository: Repository | None, node: str, log: Sequen
     retries = [line.text for line in log if line.stderr and _RETRY.search(line.text)]
     detail = _redacted(_RETRY.split(retries[-1])[-1], repository) if retries else ""
     cause = None if done or total else _why_hopeless(order, retries)
+    if isinstance(order.action, restic.Backup) and "seconds_remaining" not in status:
+        total = 0  # it grows until restic has scanned all files, and only then does restic estimate the time
     if is_stuck_check(order.action, log):
         # restic would retry each further pack for 15 minutes too, and the check's lock holds up all backups.
         damage = _damage(log)
@@ -437,7 +439,8 @@ def _space(found: JsonObject) -> restic.Space:
     """Read the output of the script's `measure`. It has `entries` only if the volume exists."""
     free_bytes = number_at(found, "blocks") * number_at(found, "block")
     is_empty = not number_at(found, "entries")
-    return restic.Space("entries" in found, is_empty, 0 if is_empty else number_at(found, "kib") * 1024, free_bytes)
+    size_bytes = 0 if is_empty else number_at(found, "kib") * 1024
+    return restic.Space("entries" in found, is_empty, size_bytes, free_bytes, number_at(found, "files"))
 
 
 def _output(log: Sequence[LogLine]) -> Json:

@@ -4,6 +4,7 @@ All volumes share one transfer, so that they are copied within the same stop, an
 is the node that its pin names. The dumps and the seal that complete a stack's backup belong to `planner/sets/`.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
@@ -41,6 +42,9 @@ from skep.planner.volumes.sites import SwarmData
 
 READ_BYTES_PER_S = 100e6
 """The speed of a slow disk, for a first estimate of a stop. restic alone reads 250 MB in a second of CPU time."""
+
+READ_FILES_PER_S = 1800
+"""The small files that restic reads in a second on two busy cores, for the same estimate."""
 
 RESTART_S = 5.0
 """The time to stop and start one service, up to its first health check, for the same estimate."""
@@ -301,21 +305,34 @@ def last_outage_s(stored: StoredTransfer, earlier: Iterable[StoredTransfer]) -> 
     return last.outage_s if last else 0.0
 
 
-def stop_notes(items: Sequence[TransferItem], stop_s: float, services: int, last_s: float) -> Iterator[str]:
+def stop_notes(
+    items: Sequence[TransferItem], stop_s: float, services: int, last_s: float, files: Mapping[str, int] | None = None
+) -> Iterator[str]:
     """The plan's estimate of a backup's stop, and a warning if that would pass the deadline `stop_s`.
 
     `last_s` is the last such outage, or 0. Without one, the estimate goes by the number of `services`, and by the node
-    with the most data, because nodes read their volumes at the same time.
+    with the most to read, because nodes read their volumes at the same time. `files` has the number of files in each
+    volume. Without it, the estimate is only a lower bound.
     """
     stopped = [item for item in items if item.is_stopped]
     if not last_s and (unknown := [item.volume for item in stopped if item.size_bytes is None]):
         yield f"skep cannot estimate the stop, because it could not measure {listing(unknown)}"
         return
-    most_bytes = max(_size(item for item in stopped if item.home_id == other.home_id) for other in stopped)
-    estimate_s = last_s or services * RESTART_S + most_bytes / READ_BYTES_PER_S
-    guess = f"judging by {size_text(_size(stopped))} of data. A service that stops or starts slowly adds its own time"
-    basis = "as the last one did" if last_s else guess
-    yield f"the stop takes about {duration_text(max(1, round(estimate_s)))}, {basis}"
+    counts = {item.volume: (files or {}).get(item.volume, 0) for item in stopped}
+    read_s = defaultdict[str, float](float)
+    for item in stopped:
+        read_s[item.home_id] += (item.size_bytes or 0) / READ_BYTES_PER_S + counts[item.volume] / READ_FILES_PER_S
+    estimate_s = last_s or services * RESTART_S + max(read_s.values())
+    length = duration_text(max(1, round(estimate_s)))
+    data = f"{size_text(_size(stopped))} of data"
+    slow_service = "A service that stops or starts slowly adds its own time"
+    if last_s:
+        yield f"the stop takes about {length}, as the last one did"
+    elif files is None:
+        per_file = f"and 1s more for each {READ_FILES_PER_S:,} files"
+        yield f"the stop takes about {length} for {data}, {per_file}. {slow_service}"
+    else:
+        yield f"the stop takes about {length}, judging by {data} in {sum(counts.values()):,} files. {slow_service}"
     if estimate_s >= stop_s:
         yield (
             f"the stop would pass its deadline of {duration_text(stop_s)}, which fails the backup. Raise "
