@@ -11,7 +11,7 @@ import pytest
 
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.secrets import Secrets
-from skep.installation.stack_files import read_stacks
+from skep.installation.stack_files import first_install_faults, read_stacks
 from skep.model.errors import RejectedError
 from skep.model.json import value_at
 from skep.specs.compose.reader import Stack
@@ -167,6 +167,15 @@ def test_only_a_single_repository_gets_the_backup(secrets: Secrets, repositories
     stack = added(secrets, FILES, *MOUNTS)
     assert service(stack, "db").section("x-skep").get("database", "") == database
     assert bool(stack.contents.policies) == bool(database)
+
+
+def test_a_host_folder_is_listed_so_that_the_first_deploy_passes(secrets: Secrets) -> None:
+    Path("skep.toml").write_text("[repositories.offsite]\n")
+    result = add(web("volumes: ['/srv/wiki:/pages', '/srv/theme:/theme:ro']"))
+    assert "write `./wiki:/pages` in the project's file" in " ".join(result.err.split())
+    stacks = read_stacks(secrets.folder, secrets)
+    assert service(stacks[0].stack)["x-skep"]["unsaved"] == ["/pages"]
+    assert first_install_faults(stacks, adopt=False) == []
 
 
 def test_a_worker_does_not_inherit_the_domain(secrets: Secrets) -> None:

@@ -100,7 +100,9 @@ async def test_the_server_shows_the_same_and_changes_nothing(release: str, store
         assert [event["message"] for event in events[: len(stored)]] == [event["message"] for event in stored]
         # Members are unseen after a restore, and if a busy host delays an engine's first response by two seconds.
         news = {"Unavailable", "Available"} | ({"LeaderChanged"} if store in ("etcd", "swarm") else set())
-        assert [event for event in events[len(stored) :] if event["reason"] not in news] == []
+        unusual = [event for event in events[len(stored) :] if event["reason"] not in news]
+        # A recorded policy without a schedule is a problem, whose event may have come by now.
+        assert [event["message"] for event in unusual if "no backup is scheduled for" not in event["message"]] == []
         assert (skep.acts, machine_files(skep.state)) == ([], machine_files(skep.recording / "state"))
 
 

@@ -233,7 +233,8 @@ class DeliveryView(TypedDict):
     `rolledBack`: that generation is a rollback.
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
     `hosts` are the host names that the stack's newest generation takes from the proxy.
-    `abandonedJobs`: that generation leaves these jobs as they were, because their builds were rolled back."""
+    `abandonedJobs`: that generation leaves these jobs as they were, because their builds were rolled back.
+    `lacksBackups`: the stack gets scheduled backups with its next deploy, even if that has the same files."""
 
     stack: str
     mark: str
@@ -243,6 +244,7 @@ class DeliveryView(TypedDict):
     hosts: list[str]
     rolledBack: bool
     abandonedJobs: list[str]
+    lacksBackups: bool
 
 class DeployView(TypedDict):
     """The newest deploy of a stack. Services go by their names in the stack file.
@@ -630,8 +632,7 @@ class Inventory(TypedDict):
     size: the bytes of all files.
     entries: the number of files, folders and links below a folder.
     specials: the relative paths of a folder's first sockets, pipes and devices. They are no part of the download.
-    journals: the suffixes of a file's journals that are not empty. The client gets each with a download of its own.
-        None if the server has not looked for them, as up to 0.7.0."""
+    journals: the suffixes of a file's journals that are not empty. The client gets each with a download of its own."""
 
     folder: bool
     size: int
@@ -1621,13 +1622,15 @@ class StackBackupAges(TypedDict):
 
     Each is null if no such volume has a backup. The `unsaved` volumes and paths have none, and would be lost.
     A database outside all volumes is among them as `SERVICE:PATH`.
-    `miss` says why the last frequent backup has saved nothing or only dumps, unless a later backup is complete."""
+    `miss` says why the last frequent backup has saved nothing or only dumps, unless a later backup is complete.
+    `keepsAll`: its policy is implied, and removes no backup, because the stack may have had some before."""
 
     stack: str
     dump: BackupAge | None
     files: BackupAge | None
     unsaved: list[str]
     miss: str
+    keepsAll: bool
 
 class StackBackupSummary(TypedDict):
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
@@ -1776,6 +1779,7 @@ class StackTransfer(TypedDict):
     ends it as skipped. `dumpsOnly` marks a backup that saves dumps and no complete set, even if it succeeds, and a
     restore from such dumps. `selected` are the services to which a restore is limited.
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
+    `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
     The other fields are those of a volume's transfer."""
 
     id: str
@@ -1815,6 +1819,7 @@ class StackTransfer(TypedDict):
     frozenSeconds: float
     isFrequent: bool
     cause: Cause | None
+    unsaved: list[str]
 
 StackTransferKind: TypeAlias = Literal["backup", "restore", "drill"]
 

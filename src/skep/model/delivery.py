@@ -30,6 +30,7 @@ class DeliveryView:
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
     `hosts` are the host names that the stack's newest generation takes from the proxy.
     `abandonedJobs`: that generation leaves these jobs as they were, because their builds were rolled back.
+    `lacksBackups`: the stack gets scheduled backups with its next deploy, even if that has the same files.
     """
 
     stack: str
@@ -40,3 +41,4 @@ class DeliveryView:
     hosts: tuple[str, ...] = ()
     rolled_back: bool = False
     abandoned_jobs: tuple[str, ...] = ()
+    lacks_backups: bool = False

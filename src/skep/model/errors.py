@@ -67,6 +67,10 @@ class StopDeletesDataError(RefusedError):
     """The work would stop a service that keeps data outside its named volumes."""
 
 
+class StopNeededError(RefusedError):
+    """A backup would have to stop services, and nobody has agreed to that."""
+
+
 class NoRoomError(RefusedError):
     """The work would fill a disk, and has not begun. The message says how to make room."""
 

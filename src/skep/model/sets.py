@@ -86,6 +86,8 @@ class StackTransferRequest:
     release: a backup precedes the deploy of this generation of the stack.
     never_stops: a backup saves only its dumps if its files would need a stop.
     must_be_quick: a backup also saves only its dumps if its files take long, or fail.
+    needs_files: a backup fails if its files need a stop that it may not make. A stop that would delete data skips them.
+    prefers_freeze: a backup freezes the writers of the volumes that have `while: stopped`.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it then saves only its dumps.
     without_files: why a backup saves only its dumps, if that is known beforehand. A scheduled one then fails with this.
     gives_way, is_frequent: as in `StackTransfer`.
@@ -120,6 +122,8 @@ class StackTransferRequest:
     without_files: str = ""
     selected: tuple[str, ...] = ()
     is_frequent: bool = False
+    needs_files: bool = False
+    prefers_freeze: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +163,7 @@ class StackTransfer:
     ends it as skipped. `dumpsOnly` marks a backup that saves dumps and no complete set, even if it succeeds, and a
     restore from such dumps. `selected` are the services to which a restore is limited.
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
+    `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
     The other fields are those of a volume's transfer.
     """
 
@@ -199,6 +204,7 @@ class StackTransfer:
     frozen_s: float = 0.0
     is_frequent: bool = False
     cause: Cause | None = None
+    unsaved: tuple[str, ...] = ()
 
     @property
     def is_active(self) -> bool:

@@ -27,6 +27,7 @@ class StackBackupAges:
     Each is null if no such volume has a backup. The `unsaved` volumes and paths have none, and would be lost.
     A database outside all volumes is among them as `SERVICE:PATH`.
     `miss` says why the last frequent backup has saved nothing or only dumps, unless a later backup is complete.
+    `keepsAll`: its policy is implied, and removes no backup, because the stack may have had some before.
     """
 
     stack: str
@@ -34,6 +35,7 @@ class StackBackupAges:
     files: BackupAge | None = None
     unsaved: tuple[str, ...] = ()
     miss: str = ""
+    keeps_all: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -171,7 +171,7 @@ def test_a_frozen_server_gets_no_note() -> None:
 def test_the_plan_of_the_short_form_names_the_stop_the_zone_and_the_needs_of_a_drill() -> None:
     found = notes(stack("gitea/gitea", "/data"))
     assert "each backup stops st_db" in found
-    assert "no backup is taken before a new image, because that would stop st_db" in found
+    assert "before each new image (if you agree to its stop)" in found
     assert " UTC" in found
     assert "disk space for a second copy" in found
 

@@ -17,13 +17,14 @@ class BackedUp(Database):
 
     async def start(self) -> None:
         self.sim.repositories = {REPOSITORY.name: replace(REPOSITORY, check="@every 30m")}
+        self.file["x-skep"] = {"backup": False}
         await self.restart()
         await self.form_swarm()
         self.restic = self.sim.world.restic
         self.restic.add_secret(self.swarm)
 
     def set_policy(self, key: str = "data", **fields: Any) -> None:
-        self.file["volumes"][key] = {"x-skep": {"backup": {"to": REPOSITORY.name, **fields}}}
+        self.file["volumes"][key] = {"x-skep": {"backup": {"to": REPOSITORY.name, "schedule": False, **fields}}}
 
     def history(self, volume: str = VOLUME) -> list[Transfer]:
         """Oldest first."""

@@ -18,7 +18,7 @@ UNSAVED = "UnsavedCopy"
 
 async def restore_elsewhere(shop: Shop) -> tuple[Machine, Machine]:
     """Returns the machine that is cut off with the row `late`, and the one that has the restored volume."""
-    shop.file["volumes"]["data"] = {"x-skep": {"backup": {"to": "offsite", "keep": {"last": 1}}}}
+    shop.file["volumes"]["data"] = {"x-skep": {"backup": {"to": "offsite", "schedule": False, "keep": {"last": 1}}}}
     old, new = await shop.open()
     await shop.let_machines_stay_dead()
     await shop.do(BACKUP)

@@ -68,6 +68,7 @@ async def test_an_automatic_rollback_of_a_stack_keeps_the_policy(shop: BackedUp)
 
 @with_repository
 async def test_a_policy_that_a_failed_release_has_dropped_returns(shop: BackedUp):
+    del shop.file["x-skep"]
     shop.set_policy(keep={"last": 30})
     await shop.deploy()
     shop.db["image"], shop.file["volumes"]["data"] = "missing:1", {}

@@ -30,6 +30,7 @@ class Shop(Database):
     def __init__(self, seed: int, *, overview: bool) -> None:
         super().__init__(seed, overview=overview)
         self.sim.repositories[REPOSITORY.name] = REPOSITORY
+        self.file["x-skep"] = {"backup": False}
         self.restic, self.rows, self.is_restoring = self.sim.world.restic, list[int](), False
         self.restic.pass_s, self.restic.last_pass_s = 3.0, 2.0
         self.sim.world.watch(lambda what, _: self._breach())

@@ -315,22 +315,6 @@ def test_the_option_of_a_written_start_period_restarts_nothing(shop: Shop, monke
     assert (shop.containers(), shop.migrations()) == (containers, 1)
 
 
-def test_a_release_says_that_it_has_skipped_its_backup(shop: Shop, capsys: pytest.CaptureFixture[str]) -> None:
-    async def add_photos() -> None:
-        [home] = [node.host for node in shop.swarm.nodes.values() if "shop_data" in node.host.volumes]
-        shop.sim.world.restic.write(home, "shop_data", "photos", size_bytes=60 * 10**9)
-
-    shop.add_uploads()
-    shop.release_with_backups()
-    shop.laptop.run(add_photos())
-    shop.top["x-skep"]["backup"]["before_release"] = "auto"
-    shop.release("2")
-    output = "".join(capsys.readouterr())
-    assert shop.version() == "2"
-    assert output.count("no backup was taken before this release, because a backup of the files would take") == 1
-    assert "backing up" not in output
-
-
 # --- Rollbacks by hand
 
 

@@ -166,6 +166,7 @@ def test_the_backup_before_a_release_does_not_hold_a_rescue(roads: Roads) -> Non
         stacks["shop"]["x-skep"]["backup"] = REPOSITORY.name
         return stacks
 
+    roads.site.sim.node_endpoints.clear()  # without a freeze, the backup needs the stop that would delete the database
     roads.start(Road.INSTALL, with_uploads("web:1"))
     give_database(roads, "web:1")
     roads.site.world.probes.copies[containers(roads)[0]] = "shop_web-database"

@@ -40,7 +40,7 @@ class Application(Database):
         self.rows, self.late_row = list[int](), 0
         self.written_s: dict[int, float] = {}
         self._expects_losses = False
-        self.policy: dict[str, Any] = {"to": REPOSITORY.name}
+        self.policy: dict[str, Any] = {"to": REPOSITORY.name, "schedule": False, "drill": False}
         self.web = {"image": "web:1", "volumes": ["uploads:/up"], "depends_on": ["db"], "deploy": {**self.db["deploy"]}}
         self.db |= {"healthcheck": {"test": "true", "interval": "1s"}, "x-skep": dict(COMMANDS)}
         self.file = {

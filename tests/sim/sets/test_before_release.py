@@ -303,7 +303,7 @@ async def test_a_set_that_has_aged_during_a_pause_does_not_count(app: Applicatio
 @with_application
 async def test_a_new_policy_restarts_nothing_and_outlasts_a_rollback(app: Application) -> None:
     top, commands = app.file.pop("x-skep"), app.db.pop("x-skep")
-    app.file["volumes"] = {"data": {"x-skep": {"backup": dict(app.policy)}}, "uploads": {}}
+    app.file["volumes"] = {"data": {"x-skep": {"backup": {"to": "offsite"}}}, "uploads": {}}
     await app.open()
     app.file |= {"x-skep": top, "volumes": {"data": {}, "uploads": {"x-skep": {"backup": {"while": "running"}}}}}
     app.db["x-skep"] = commands
@@ -323,7 +323,8 @@ async def test_a_removed_policy_returns_in_its_newest_form(app: Application) -> 
     await app.deploy()
     assert (await app.core.status.history(SHOP))[0].changed == ("backup policy changed",)
     newest = app.spec()
-    del app.file["x-skep"], app.db["x-skep"]
+    del app.db["x-skep"]
+    app.file["x-skep"] = {"backup": False}
     assert "stack shop is no longer backed up" in "".join((await app.deploy()).notes)
     await app.core.commands.rollback(SHOP, 1, ANN)
     assert stack_of((await app.core.catalog.require(SHOP)).spec) == newest

@@ -287,4 +287,4 @@ async def test_no_nightly_backup_is_lost_without_a_word(app: Application) -> Non
     assert "BackupFailed" in await app.problems(300)
     check_sets(app, 2)
     del app.policy["every"], app.policy["schedule"]
-    assert "loses its nightly backup" in str((await app.send()).remarks)
+    assert "every day at 03:47" in str((await app.send()).remarks)

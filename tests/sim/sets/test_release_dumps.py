@@ -111,22 +111,9 @@ async def test_a_dump_that_cannot_be_saved_blocks_the_release(app: Application) 
     assert image(app) == "web:1"
 
 
-@pytest.mark.slow
-@with_application
-async def test_many_files_without_a_dump_block_no_release(app: Application) -> None:
-    del app.db["x-skep"]
-    await opened(app, "running")
-    add_photos(app)
-    await app.deploy()
-    assert image(app) == "web:2"
-    assert [backup.state for backup in backups(app)] == ["skipped"]
-    assert not spared_sets(await app.core.catalog.require(SHOP))
-
-
 @pytest.mark.parametrize("change", ["", *(pytest.param(name, marks=pytest.mark.slow) for name in ("photos", "record"))])
 def test_a_release_counts_only_the_files_that_it_must_read(change: str) -> None:
     async def body(app: Application) -> None:
-        del app.db["x-skep"]
         app.policy["before_release"] = "auto"
         system = await open_frozen(app)
         add_photos(app)
@@ -140,8 +127,8 @@ def test_a_release_counts_only_the_files_that_it_must_read(change: str) -> None:
         app.web["image"] = "web:2"
         await app.deploy()
         [backup] = backups(app)
-        assert backup.state == ("skipped" if change else "succeeded")
-        assert ("the files would take about" in await stated(app, "BackupSkipped")) == bool(change)
+        assert (backup.state, backup.dumps_only) == ("succeeded", bool(change))
+        assert ("the files would take about" in backup.warning) == bool(change)
 
     with_application(body)()
 
@@ -180,22 +167,18 @@ async def test_the_fix_of_a_database_does_not_wait_for_its_dump(app: Application
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("before_release", "obstacle", "has_dump", "result"),
+    ("before_release", "obstacle", "result"),
     [
-        ("auto", "", True, "frozen"),
-        ("auto", "fault", True, "dumps"),
-        ("auto", "no SSH", True, "dumps"),
-        ("auto", "fault", False, "skipped"),
-        ("without-stop", "fault", True, "dumps"),
-        ("without-stop", "no SSH", False, "skipped"),
-        (True, "fault", True, "stopped"),
+        ("auto", "", "frozen"),
+        ("auto", "fault", "dumps"),
+        ("auto", "no SSH", "dumps"),
+        ("without-stop", "fault", "dumps"),
+        (True, "fault", "stopped"),
     ],
 )
-def test_a_release_stops_writers_only_if_asked(before_release, obstacle: str, has_dump: bool, result: str) -> None:
+def test_a_release_stops_writers_only_if_asked(before_release, obstacle: str, result: str) -> None:
     async def body(app: Application) -> None:
         app.policy |= {"before_release": before_release, "while": "frozen"}
-        if not has_dump:
-            del app.db["x-skep"]
         if obstacle == "no SSH":
             await app.open()
         else:
@@ -205,7 +188,7 @@ def test_a_release_stops_writers_only_if_asked(before_release, obstacle: str, ha
         await app.deploy()
         [backup] = backups(app)
         assert image(app) == "web:2"
-        assert backup.state == ("skipped" if result == "skipped" else "succeeded")
+        assert backup.state == "succeeded"
         assert backup.services == (("shop_web",) if result == "stopped" else ())
         assert await listed_dumps(app) == ([backup.set_id] if result == "dumps" else [])
         assert len(app.sealed()) == (1 if result in ("frozen", "stopped") else 0)
@@ -216,23 +199,19 @@ def test_a_release_stops_writers_only_if_asked(before_release, obstacle: str, ha
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("has_dump", "is_scheduled", "states"),
-    [(True, True, ["succeeded", "succeeded"]), (False, True, ["skipped", "running"]), (False, False, ["skipped"])],
-)
-def test_a_release_waits_for_no_long_copy(has_dump: bool, is_scheduled: bool, states: list[str]) -> None:
+@pytest.mark.parametrize("has_dump", [True, False])
+def test_only_a_release_without_a_dump_waits_for_a_long_copy(has_dump: bool) -> None:
     async def body(app: Application) -> None:
         if not has_dump:
             del app.db["x-skep"]
         await opened(app, "running")
-        app.restic.delays_s[UPLOADS] = 3000
-        if is_scheduled:
-            await app.start(BACKUP, due_s=app.sim.clock.wall_s())
-        await app.deploy()
+        app.restic.delays_s[UPLOADS] = 250
+        await app.start(BACKUP, due_s=app.sim.clock.wall_s())
+        await app.send()
+        await app.sim.converged(2000)
         assert image(app) == "web:2"
-        transfers = app.core.sets.records.of("shop").transfers
-        assert [transfer.state for transfer in transfers] == states
-        assert transfers[0].release == 2
-        assert not transfers[-1].is_complete
+        of_release, scheduled = app.core.sets.records.of("shop").transfers
+        assert (of_release.release, of_release.state, scheduled.state) == (2, "succeeded", "succeeded")
+        assert scheduled.is_complete == (not has_dump)
 
     with_application(body)()

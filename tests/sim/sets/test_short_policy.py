@@ -1,4 +1,4 @@
-"""`backup: NAME` takes a set before a release only if that stops nothing."""
+"""`backup: NAME` stops no service for the backup before a release, unless a user agrees."""
 
 import pytest
 
@@ -34,11 +34,11 @@ async def test_a_release_takes_a_set_that_stops_nothing(app: Application) -> Non
 
 
 @with_application
-async def test_a_release_takes_no_set_that_needs_a_stop(app: Application) -> None:
+async def test_a_release_saves_only_the_dump_if_the_files_need_a_stop(app: Application) -> None:
     await opened(app)
     plan = await app.deploy()
-    assert (plan.backs_up, outages(app)) == (False, [])
-    assert "no backup comes first, because that would stop shop_web" in str(plan.notes)
+    assert (plan.backs_up, outages(app), app.sealed()) == (True, [("succeeded", ())], [])
+    assert "The files are not, because that would stop shop_web" in str(plan.notes)
 
 
 @with_application
@@ -47,13 +47,13 @@ async def test_a_dump_that_comes_with_the_release_does_not_count(app: Applicatio
     del app.db["x-skep"]
     await opened(app)
     app.db["x-skep"] = dict(COMMANDS)
-    plan = await app.deploy()
-    assert (plan.backs_up, outages(app)) == (False, [])
-    assert "that would stop shop_db, shop_web" in str(plan.notes)
+    assert "its backup needs a stop of shop_db, shop_web" in str((await app.send()).notes)
+    await app.sim.clock.sleep(60)
+    assert outages(app) == []
 
 
 @with_application
-async def test_a_start_cancels_the_set_of_a_stopped_stack(app: Application) -> None:
+async def test_a_start_does_not_cost_a_stopped_stack_its_set(app: Application) -> None:
     await opened(app)
     await app.core.lifecycle.carry_out("stop", SHOP, (), ANN)
     await app.sim.clock.sleep(60)
@@ -64,4 +64,5 @@ async def test_a_start_cancels_the_set_of_a_stopped_stack(app: Application) -> N
     await app.core.lifecycle.carry_out("start", SHOP, (), ANN)
     await app.settle()
     await app.result()
-    assert outages(app) == [("cancelled", ())]
+    assert [state for state, _ in outages(app)] == ["succeeded"]
+    assert not any(part.torn for part in app.sealed()[0].values())

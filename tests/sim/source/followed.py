@@ -62,6 +62,7 @@ class Followed(Shop):
         sim = self.sim
         self.git, self.sleep, self.world = sim.git, sim.clock.sleep, sim.world
         sim.overview, sim.receivers = True, (OPS,)
+        sim.node_endpoints["managers"] = "ssh://{hostname}"
         add_source(sim)
 
     @property
@@ -120,7 +121,9 @@ class Followed(Shop):
         return {problem.reason: problem.attention for problem in await self.core.status.problems()}
 
     def images(self) -> dict[str, str]:
-        return {name: image.partition("@")[0] for name, image in super().images().items()}
+        """Of the stacks' services. skep's own jobs come and go."""
+        images = {name: image.partition("@")[0] for name, image in super().images().items()}
+        return {name: image for name, image in images.items() if image != HELPER_IMAGE}
 
     async def alerts(self) -> list[Alert]:
         """Each problem that was told as new, once the receiver's delays have passed."""

@@ -88,11 +88,6 @@ def test_a_service_never_leaves_the_network_of_its_vpn_in_silence() -> None:
         read(web("network_mode: 'service:vpn'") + KEY)
 
 
-def test_data_in_an_absolute_path_is_named_as_unsaved() -> None:
-    assert messages(read(web("volumes: ['/var/run/docker.sock:/s', '/srv:/r:ro']") + KEY)) == []
-    assert "no backup can have the absolute paths of web" in messages(read(web("volumes: ['/srv:/w']") + KEY))[0]
-
-
 def test_an_optional_service_of_another_profile_gets_one_warning() -> None:
     text = web("depends_on: {extra: {condition: service_started, required: false}}")
     stack = read(text + "  extra: {image: extra, profiles: [more]}\n" + KEY)
@@ -153,7 +148,8 @@ def test_harmless_lines_get_no_warning_and_equal_warnings_are_joined() -> None:
 @pytest.mark.parametrize(
     ("service", "top", "expected"),
     [
-        ("", "", ["the data of db has no backup", "add `x-skep: {database: postgres}`"]),
+        ("", "", ["add `x-skep: {database: postgres}`"]),
+        ("", ", backup: false", []),
         ("", ", backup: offsite", ["add `x-skep: {database: postgres}`"]),
         (", x-skep: {database: postgres}", ", backup: offsite", []),
     ],

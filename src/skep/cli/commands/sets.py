@@ -215,6 +215,8 @@ class _Requests(TransferRequests[StackTransfer, StackTransferPlanView]):
             source = ("--at", short_id(ended["setId"]), "--from", ended["repository"])
             services = backup_lists.dumped_services(ended) if ended.get("dumpsOnly") else []
             yield f"To restore it, run: {self.command('restore', ended['stack'], *services, *source)}"
+        if folders := ended.get("unsaved"):
+            yield f"This backup lacks {', '.join(folders)}, because skep saves no host folder. See `skep status`."
         if ended["undo"]:
             yield "To return to the replaced data, without anything written since this restore, run:"
             indent = INDENT if sys.stdout.isatty() else ""  # an indented command is never broken

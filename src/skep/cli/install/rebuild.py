@@ -25,9 +25,10 @@ from skep.model.errors import did_you_mean
 from skep.model.installation import HostState
 from skep.model.stack_records import by_name
 from skep.model.volumes import is_on_disk
-from skep.planner.installation.rebuild import covers_of, old_hosts, serving, without_data
+from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
 from skep.planner.sets.gaps import ClusterContents, gaps
+from skep.planner.sets.serving import serving
 from skep.planner.urls.certificates import may_use_lets_encrypt, orders_at_start
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack

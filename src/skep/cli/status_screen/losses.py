@@ -6,6 +6,8 @@ from skep.cli.output import INDENT, plain
 from skep.cli.responses import BackupAge, ProblemView, StackBackupAges
 from skep.model.durations import age_limit_text
 
+_KEEPS_ALL = "It keeps all backups, since some may precede its policy. To keep fewer, write `backup` in its file."
+
 
 def loss_lines(stacks: Sequence[StackBackupAges], problems: Sequence[ProblemView]) -> list[str]:
     """A line for each stack, and another for a missed backup that none of the `problems` quotes."""
@@ -15,12 +17,14 @@ def loss_lines(stacks: Sequence[StackBackupAges], problems: Sequence[ProblemView
         lines.append(INDENT + plain(f"{ages['stack']}: {', '.join(_losses(ages))}"))
         if (miss := ages.get("miss")) and (ages["stack"], miss) not in quoted:
             lines.append(2 * INDENT + plain(f"Last frequent backup: {miss}"))
+        if ages["keepsAll"]:
+            lines.append(2 * INDENT + _KEEPS_ALL)
     return ["", "A dead host would lose:", *lines] if lines else []
 
 
 def has_warning(ages: StackBackupAges) -> bool:
-    """Whether there is more to say than an age: some data has no backup, or a frequent backup has missed."""
-    return bool(ages["unsaved"] or ages.get("miss"))
+    """Whether there is more to say than an age: data without a backup, a missed backup, or backups that pile up."""
+    return bool(ages["unsaved"] or ages["keepsAll"] or ages.get("miss"))
 
 
 def loss_cell(ages: StackBackupAges) -> str:

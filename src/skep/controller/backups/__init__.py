@@ -23,6 +23,7 @@ The rest looks after repositories, and reports:
 - `retention_holds.py` holds retention after a restore of the store. `repository_health.py` notes a damaged or lost
   repository.
 - `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.
+- `uncovered.py` finds the data that stacks leave without a backup, unless their files say so.
 - `copy_watch.py` follows an unsaved old copy to the new node of its machine.
 - `problems.py` publishes the problems of backups and repositories.
 """

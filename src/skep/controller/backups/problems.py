@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.controller.backups.policies import Policies
+from skep.controller.backups.uncovered import UncoveredData
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
 from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
@@ -56,6 +57,7 @@ class BackupProblems:
         self,
         store: Store,
         policies: Policies,
+        uncovered: UncoveredData,
         records: TransferRecords,
         stacks: StackTransferRecords,
         upkeep: Documents[UpkeepRecord],
@@ -69,6 +71,7 @@ class BackupProblems:
         self._site = site
         self._store = store
         self._policies = policies
+        self._uncovered = uncovered
         self._records = records
         self._clock = clock
         self._publish = publish
@@ -82,6 +85,7 @@ class BackupProblems:
         upkeep.listeners.append(self.alarm.ring)
         policies.listeners.append(self.alarm.ring)
         records.listeners.append(self.alarm.ring)
+        uncovered.listeners.append(self.alarm.ring)
 
     def last_good(self, cluster: str) -> Mapping[str, Transfer]:
         """The last good backup of each volume of a cluster, alone or with its stack."""
@@ -119,13 +123,16 @@ class BackupProblems:
             problems += volume_problems(record, policy, starts.get(name, now_s), now_s)
             if policy and policy.schedule:
                 problems += kill_problems(record.last_good)
-                problems += stop_problems([record] if policy.while_ == "frozen" else [])
+                problems += stop_problems(
+                    [record] if policy.while_ == "frozen" and not policy.has_implied_schedule else []
+                )
         stacks = await self._policies.stacks()
         for name in sorted({*stacks, *(record.stack for record in self._stacks.all())}):
             problems += await self._of_stack(name, stacks.get(name))
         problems = [problem for problem in problems if not self._is_excused(problem)]
         for upkeep in filter(None, map(self._upkeep.known.get, self._repositories)):
             problems += self._of_repository(upkeep, await self._policies.using(upkeep.name), now_s)
+        problems += await self._uncovered.problems()
         problems += lock_problems(self._active())
         problems += restore_problems(self._active())
         self._publish("backups", problems)
@@ -149,7 +156,7 @@ class BackupProblems:
             of_volumes = self._records.of_stack(good.cluster, name)
             of_set = (stored.transfer for stored in of_volumes if stored.set_id == good.set_id)
             problems += kill_problems(next((transfer for transfer in of_set if transfer.killed), None))
-        if covered and covered.policy.schedule:
+        if covered and covered.policy.schedule and not covered.policy.has_implied_schedule:
             frozen = (member.volume for member in covered.members if member.while_ == "frozen")
             problems += stop_problems([self._records.of(covered.cluster, volume) for volume in frozen], name)
         return problems

@@ -83,7 +83,9 @@ class RetentionHolds:
     async def confirm(self, specs: Sequence[Spec]) -> None:
         """End the holds on the rules in these specs. Call this with all that a user has applied, even if unchanged."""
         for record in [record for record in self.documents.known.values() if record.restored_keeps]:
-            keeps = _keeps_of(specs).get(record.name, [])
+            stored = [await self.catalog.get(spec.key) for spec in specs]  # only these have an implied policy
+            admitted = (spec_of(document.spec) for document in stored if document and not document.fault)
+            keeps = _keeps_of([*specs, *admitted]).get(record.name, [])
             await self.documents.update(record.name, record, partial(upkeep.confirmed, keeps=keeps))
 
 

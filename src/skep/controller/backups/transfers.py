@@ -32,6 +32,7 @@ from skep.model.volumes import is_local
 from skep.planner.backups import database_files, old_copies, plans, safeguards, steps
 from skep.planner.backups.choices import needs_choice
 from skep.planner.backups.expected_stops import stop_warnings
+from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied, stop_refusal
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.records import old_copies_by_node, with_present_id, with_transfer
@@ -119,7 +120,10 @@ class Transfers:
         notes += stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
         if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
             notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
-        return stored, plans.plan_view(stored, observed, [*mount_notes, *notes])
+        plan = plans.plan_view(stored, observed, [*mount_notes, *notes])
+        if plan.stops and is_implied(request.due_s, policy):
+            raise RefusedError(f"{stop_refusal(plan.stops)}. {NO_IMPLIED_STOP}")
+        return stored, plan
 
     async def _prepare_old_copy(
         self, request: TransferRequest, cluster: str

@@ -18,6 +18,7 @@ from skep.controller.backups.searches import BackupSearches
 from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.backups.transfers import Transfers
+from skep.controller.backups.uncovered import UncoveredData
 from skep.controller.backups.upkeep import Upkeep
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -72,6 +73,9 @@ class BackupFeature(Feature):
         )
         self.restored_keeps = RetentionHolds(repositories, core.catalog, policies, records, core.stack_records, clock)
         jobs.listeners.append(self.restored_keeps.note)
+        self.uncovered = UncoveredData(
+            core.catalog, core.topology, core.pins, core.repositories, cluster_volumes.is_plain
+        )
         self._problems = self._build_problems(core)
         self.searches = BackupSearches(cluster_volumes, jobs, core.supervisor)
         jobs.listeners.append(self.searches.note)
@@ -88,6 +92,7 @@ class BackupFeature(Feature):
         return BackupProblems(
             core.store,
             self.policies,
+            self.uncovered,
             core.pins.transfers,
             core.stack_records,
             self._repositories,

@@ -10,6 +10,7 @@ from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks
 from skep.controller.backups.guard import TransferGuard
+from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
@@ -36,6 +37,7 @@ from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.stacks.service_changes import ServiceChanges
 from skep.controller.stacks.survey import Surveyor
+from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.workloads.backend import WorkloadBackend
 from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
@@ -57,8 +59,9 @@ class Objects:
     It fills the core's `kinds`. Their background work is the reconcile loop, which `control_plane.py` starts.
     """
 
-    def __init__(self, core: Core, drains: DrainFeature, request_holds: RequestHolds) -> None:
+    def __init__(self, core: Core, drains: DrainFeature, request_holds: RequestHolds, restic: ResticJobs) -> None:
         self._core = core
+        self._restic = restic
         self._request_holds = request_holds
         world = core.world
         self.late_calls = LateCalls(core.store, world.clock)
@@ -150,7 +153,10 @@ class Objects:
         core.stack_records.listeners.append(lambda stack: world.wakeups.wake(Key(Kind.STACK, stack)))
         is_closed = StartingReplicas(core.replicas, core.node_engines, world.clock).is_closed
         core.run_records.listeners.append(self._wake_stack_of_run)
-        return StackKind(parts, surveyor, images, core.status, core.logs, core.pause, core.undone_jobs, is_closed)
+        usual = UsualBackups(self._restic, core.pins, core.stack_records, world.clock)
+        return StackKind(
+            parts, surveyor, images, core.status, core.logs, core.pause, core.undone_jobs, is_closed, usual
+        )
 
     def _wake_stack_of_run(self, workload: str) -> None:
         """Wake the workload's stack if it has undone jobs, since a successful run ends a mark."""

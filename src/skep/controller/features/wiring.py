@@ -89,9 +89,9 @@ def build_features(world: Dependencies, options: Options) -> Features:
     urls = UrlFeature(core)
     maintenance = MaintenanceFeature(core, drains, urls.urls)
     alerts = AlertFeature(core, urls.urls)
-    objects = Objects(core, drains, urls.holds)
+    objects = Objects(core, drains, urls.holds, backups.jobs)
     pause = PauseFeature(core)
-    deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps)
+    deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps, backups.uncovered)
     source = None
     if installation and options.source:
         observer = StackObserver(deliveries, core.status, urls.urls)

@@ -17,7 +17,7 @@ from skep.controller.installation.rebuild_search import RebuildSearch, RecordedI
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.repository.stack_history import current_deploy, policy_of, stack_of
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.volume_pins import Pins
 from skep.model.backup_sets import BackupSet
@@ -35,6 +35,7 @@ from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.sets.newest import newest_data, other_images_advice
+from skep.planner.sets.usual_policy import Surroundings, on_new_swarm, with_policy
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
 
@@ -86,7 +87,23 @@ class Rebuilds:
         """Find the builds that the due stacks ran last. See `BuildFinder`."""
         nodes = await (await self.clusters.manager(self.cluster)).nodes()
         search = RebuildSearch(self.cluster, nodes, self.clusters, self.pins, self.restic, self.builds)
+        request = await self._with_implied_policies(request, search)
         return await BuildFinder(self.catalog, search, request, are_built).find()
+
+    async def _with_implied_policies(self, request: RebuildRequest, search: RebuildSearch) -> RebuildRequest:
+        """Add the policies that no file names. Only those of the due stacks are looked up in the repositories."""
+        addresses = [name for node in search.nodes for name in (node.addr, node.hostname)]
+        workloads = self._workloads(request.stacks)
+        around = Surroundings(self.restic.repositories, request.stacks, workloads, addresses=addresses)
+        stacks = []
+        for stack in request.stacks:
+            if stack.name in request.due:
+                stacks.append(await search.with_implied_policy(stack, around, self.clock.wall_s()))
+            elif document := await self.catalog.get(stack.key):
+                stacks.append(with_policy(stack, stack.contents.backup or policy_of(document)))
+            else:
+                stacks.append(on_new_swarm(stack, around, self.clock.wall_s()))
+        return replace(request, stacks=tuple(stacks))
 
     async def prepare(self, request: RebuildRequest) -> RebuildView:
         """Choose the backups for the due stacks, which their deploys then restore.
@@ -97,10 +114,12 @@ class Rebuilds:
             before = await self.documents.get(self.cluster) or Rebuild()
             await self.marks.recall(self.cluster)
             nodes = await (await self.clusters.manager(self.cluster)).nodes()
+            search = RebuildSearch(self.cluster, nodes, self.clusters, self.pins, self.restic, self.builds)
+            request = await self._with_implied_policies(request, search)
             begun = [fill for fill in before.fills if await self.catalog.get(Key(Kind.STACK, fill.stack))]
             facts = RebuildFacts(self.cluster, self._workloads(request.stacks), nodes)
             facts = replace(facts, begun=begun, at_s=request.at_s, now_s=self.clock.wall_s())
-            ready, blocked = await self._plan_stacks(request, facts, before)
+            ready, blocked = await self._plan_stacks(request, search, facts, before)
             stacks = _with_versions(request.stacks, [plan.stack for plan in ready])
             # The nodes are chosen for all stacks together, which spreads their volumes and keeps shared ones together.
             facts = plans.merged(replace(facts, workloads=self._workloads(stacks)), (plan.findings for plan in ready))
@@ -149,10 +168,9 @@ class Rebuilds:
     # --- The stacks
 
     async def _plan_stacks(
-        self, request: RebuildRequest, facts: RebuildFacts, before: Rebuild
+        self, request: RebuildRequest, search: RebuildSearch, facts: RebuildFacts, before: Rebuild
     ) -> tuple[list[_StackPlan], dict[str, str]]:
         """The plans of the due stacks that can come back, and the reasons of those that this blocks."""
-        search = RebuildSearch(self.cluster, facts.nodes, self.clusters, self.pins, self.restic, self.builds)
         given_up = request.blocked or ()
         blocked: dict[str, str] = {}
 

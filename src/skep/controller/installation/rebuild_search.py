@@ -28,6 +28,15 @@ from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.installation.rebuild_stacks import BUILD_INSTEAD
 from skep.planner.render.constraints import is_open
 from skep.planner.render.stack_service import origin_of
+from skep.planner.sets.serving import serving
+from skep.planner.sets.usual_policy import (
+    Surroundings,
+    implied_policy,
+    last_backup_s,
+    possible_repositories,
+    usual_repository,
+    with_policy,
+)
 from skep.planner.volumes.pins import linked
 
 
@@ -127,7 +136,7 @@ class RebuildSearch:
         if not (lacking and policy and policy.to in self.restic.repositories):
             return lacking
         if isinstance(listing := await self.listing(policy.to), JobFailure):
-            if stack.name in plans.serving(self.restic.repositories[policy.to], stacks):
+            if stack.name in serving(self.restic.repositories[policy.to], stacks):
                 return lacking
             raise RefusedError(f"cannot read repository {policy.to}: {listing.message}\n{BUILD_INSTEAD}")
         architecture = next(filter(is_open, self.nodes)).architecture
@@ -135,6 +144,24 @@ class RebuildSearch:
         record = self.builds.backup_record(stack.name, self.cluster, policy.to)
         await self.builds.backup_records.put(stack.name, replace(record, loadable=found))
         return lacking.difference(found)
+
+    async def with_implied_policy(self, stack: StackSpec, around: Surroundings, now_s: float) -> StackSpec:
+        """Give a stack without a policy the implied one, if a repository has its backups.
+
+        So a stack that never had any starts empty, like one without a policy. The only repository counts unless it can
+        be read, so that no volume starts empty beside its backup.
+        """
+        names = possible_repositories(stack, around)
+        times_s = {}
+        for name, found in zip(names, await asyncio.gather(*map(self.listing, names)), strict=True):
+            if isinstance(found, Listing):
+                times_s[name] = last_backup_s(found, self.cluster, stack.name)
+            elif name == usual_repository(stack, around) and found.cause is not Cause.NO_REPOSITORY:
+                times_s[name] = now_s
+        newest = max(times_s, key=times_s.__getitem__, default="")
+        if not times_s.get(newest):
+            return stack
+        return with_policy(stack, implied_policy(stack.name, newest, now_s, has_backups=True))
 
     async def listing(self, repository: str) -> Listing | JobFailure:
         async with self._locks[repository]:

@@ -24,6 +24,7 @@ from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.trials import Trials
+from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
 from skep.model.delivery import Delivery
@@ -98,6 +99,7 @@ class StackKind(KindHandler):
         pause: SitePause,
         undone_jobs: UndoneJobs,
         is_closed: IsClosed,
+        usual: UsualBackups,
     ) -> None:
         self._parts = parts
         self._catalog = parts.catalog
@@ -114,6 +116,7 @@ class StackKind(KindHandler):
             pause,
             StackRisks(parts.checks.risks, services),
             undone_jobs,
+            usual,
         )
         self._undone_jobs = undone_jobs
         self._is_closed = is_closed
@@ -205,6 +208,8 @@ class StackKind(KindHandler):
             deploy = Deploy(undoes_if_safe=True)
         if jobs := current_deploy(document).abandoned_jobs:
             deploy = (deploy or Deploy()).leaving(jobs)
+        if current_deploy(document).backup_stop and current_deploy(document).held:
+            deploy = replace(deploy or Deploy(), backup_stop="allowed")
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:

@@ -206,7 +206,8 @@ def _is_template(revision: Revision, before: Revision | None) -> bool:
         return True
     deploys = (before.deploy or Deploy(), revision.deploy or Deploy())
     old, new = (
-        replace(deploy, failed=False, changes=(), held="", backup_due=False, why_no_backup="") for deploy in deploys
+        replace(deploy, failed=False, changes=(), held="", backup_due=False, why_no_backup="", backup_stop="")
+        for deploy in deploys
     )
     return new not in (Deploy(), old) or not same_but_for_count(before.spec, revision.spec)
 

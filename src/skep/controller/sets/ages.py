@@ -9,6 +9,7 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import policy_of
 from skep.controller.volume_pins import Pins
 from skep.model.errors import SkepError
 from skep.model.spec import Kind, WorkloadSpec
@@ -43,6 +44,9 @@ class BackupAgeReader:
         found: list[StackBackupAges] = []
         for cluster, specs in by_cluster.items():
             found += self._of_cluster(cluster, specs, await self._pins_of(cluster))
+        policies = {document.key.name: policy_of(document) for document in await self.catalog.list(Kind.STACK)}
+        keeping = {name for name, policy in policies.items() if policy and policy.implied and policy.keep is None}
+        found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found]
         return tuple(with_unsaved_databases(found, self.mounts.databases))
 
     async def _workloads_with_mounts(self) -> Mapping[str, Sequence[WorkloadSpec]]:

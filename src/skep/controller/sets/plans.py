@@ -23,7 +23,14 @@ from skep.model import suggest
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet
-from skep.model.errors import NotFoundError, RefusedError, StopDeletesDataError, UnavailableError, did_you_mean
+from skep.model.errors import (
+    NotFoundError,
+    RefusedError,
+    StopDeletesDataError,
+    StopNeededError,
+    UnavailableError,
+    did_you_mean,
+)
 from skep.model.remarks import as_notes
 from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
 from skep.model.sets import (
@@ -37,6 +44,7 @@ from skep.model.spec import Key, Kind
 from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.model.undone_jobs import RestoredBackup
 from skep.planner.backups import choices, database_files
+from skep.planner.backups.freezes import stop_refusal
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
@@ -269,7 +277,8 @@ class StackTransferPlanner:
         if refusal := self.jobs.pause.refusal():
             raise RefusedError(refusal)
         assert stored.request is not None
-        volumes = plans.volumes_request(stored, stack, plans.items_to_back_up(observed))
+        items = plans.items_to_back_up(observed, prefers_freeze=stored.request.prefers_freeze)
+        volumes = plans.volumes_request(stored, stack, items)
         volumes_plan, why = await self._plan_volumes(stored.request, volumes, stored.transfer.created_s)
         stored = replace(stored, why_dumps_only=why, transfer=replace(stored.transfer, dumps_only=bool(why)))
         overlaps = plans.may_overlap(volumes_plan.items, self.records.of(stack.name).last_good, volumes.repository)
@@ -321,13 +330,16 @@ class StackTransferPlanner:
             try:
                 plan = await self.volumes.plan(volumes)
             except RefusedError as error:
-                if request.never_stops and isinstance(error, StopDeletesDataError):  # as in the deploy of a rescue
+                may_skip = request.never_stops or request.needs_files
+                if may_skip and isinstance(error, StopDeletesDataError):  # as in the deploy of a rescue
                     why = dumps_only.why_stopping(["a service with data outside its volumes"])
                 elif dumps and (request.must_be_quick or request.is_frequent):
                     why = "; ".join(str(error).splitlines())
                 else:
                     raise
             else:
+                if request.needs_files and request.never_stops and plan.view.stops:
+                    raise StopNeededError(stop_refusal(plan.view.stops))
                 why = await self._why_without_files(request, plan, now_s)
                 if not why:
                     return plan, ""

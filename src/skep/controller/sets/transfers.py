@@ -17,7 +17,7 @@ from skep.controller.sets.plans import Planned, StackTransferPlanner
 from skep.model import suggest
 from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
-from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError, StopNeededError, UnavailableError
 from skep.model.restic import Cause, JobFailure
 from skep.model.sets import (
     SetView,
@@ -95,6 +95,8 @@ class StackTransfers:
         unfrozen_due_s = self.records.document(request.stack).unfrozen_due_s
         may_stop = freezes.may_stop(request.due_s, unfrozen_due_s, observed.stack.policy)
         request = replace(request, may_stop=may_stop)
+        if freezes.is_implied(request.due_s, observed.stack.policy):
+            request = replace(request, never_stops=True, needs_files=True, prefers_freeze=True)
         if request.source_stack:
             repository = await self._planner.source_repository(request, observed.stack)
         else:
@@ -148,7 +150,7 @@ class StackTransfers:
     async def limit_wait(self, request: StackTransferRequest, *, follows_failure: bool) -> None:
         """Keep a release's backup from waiting long for the files of a running backup. Call this while it waits.
 
-        The running backup ends with its dumps. If it has none, the release would gain nothing, and skips its own.
+        The running backup ends with its dumps. If it has none, the release waits for its end.
         """
         active = self.records.of(request.stack).active_ordinary
         running = self.records.document(request.stack).named(active.id) if active else None
@@ -158,7 +160,6 @@ class StackTransfers:
         if not dumps_only.has_had_its_time(running, files, self._clock.wall_s(), follows_failure=follows_failure):
             return
         if not running.saved_dumps:
-            await self._record_unstarted(request, TransferState.SKIPPED, "another backup was still copying the files")
             return
         # A user who has asked for a complete backup must not be told of a success.
         state = TransferState.CANCELLED if running.transfer.is_by_hand else TransferState.SKIPPED
@@ -220,6 +221,8 @@ class StackTransfers:
         if why := self._why_skipped(request, observed, error):
             return await self._record_unstarted(request, TransferState.SKIPPED, why)
         why = "; ".join(str(error).splitlines())
+        if isinstance(error, StopNeededError):
+            why += f". {freezes.NO_IMPLIED_STOP}"
         if request.kind is BACKUP and not all(member.dumped_by for member in observed.members_to_save):
             with suppress(RefusedError, NotFoundError):
                 return await self._plan_and_add(replace(request, without_files=why), observed)

@@ -20,6 +20,7 @@ from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
+from skep.planner.backups.host_folders import folder_faults
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL
@@ -55,6 +56,19 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
+
+
+def host_folder_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Refuse the new host folders that the stack's backups would lack. No rebuild or rollback calls this.
+
+    Those of a removed stack are not new, since it must be deployed again for a restore.
+    """
+    if not survey.spec.contents.policies:
+        return
+    before = survey.before
+    stored = workloads_of(stack_of(before.spec), "") if before and not before.fault else ()
+    earlier = [*stored, *survey.deployed(), *survey.unmanaged()]
+    yield from folder_faults(survey.workloads, earlier, has_paths=survey.site.is_installed)
 
 
 def _defaults_faults(survey: StackSurvey) -> Iterator[Fault]:

@@ -17,7 +17,7 @@ from skep.controller.repository.stack_history import current_deploy, policy_of
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.backup_policy import AUTO
-from skep.model.errors import NotFoundError, RefusedError
+from skep.model.errors import NotFoundError, RefusedError, StopNeededError
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
@@ -28,6 +28,7 @@ from skep.planner.stacks.before_release import (
     may_back_up_early,
     release_id,
     way_past,
+    way_to_stop,
     why_skipped,
     with_backup,
     with_set_of,
@@ -76,7 +77,8 @@ class ReleaseBackups:
             return
         if await self._wants_set(document, follows_failure=False):
             document = await self._store(document, replace(deploy, backup_due=True, why_no_backup=""))
-            await self._start(document, follows_failure=False)
+            with suppress(StopNeededError):
+                await self._start(document, follows_failure=False)
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Implements `reconciler.Gate`: decide whether the deploy needs a set, and stay closed until it has one."""
@@ -99,14 +101,14 @@ class ReleaseBackups:
         return OPEN
 
     async def _wants_set(self, document: SpecDocument, *, follows_failure: bool) -> bool:
-        """Whether the deploy needs a backup. That can end while it is due, as when a user starts or stops a service."""
+        """Whether the deploy needs a backup. That can end while it is due, as when the last release fails."""
         deploy = current_deploy(document)
         own = self._own_backup(document)
         if deploy.no_backup or (own and own.state is TransferState.SKIPPED):
             return False
         if deploy.backup_due and (policy := policy_of(document)) and policy.before_release != AUTO:
             follows_failure = False  # it was promised a set before the last release was seen to fail
-        if await self.requests.forbids_set(document, follows_failure=follows_failure):
+        if follows_failure and not await self.requests.dumps_after_failure(document):
             return False
         return deploy.backup_due or await self.requests.needs_set(document)
 
@@ -135,17 +137,21 @@ class ReleaseBackups:
         `failed` is the release that this deploy fixes, if any.
         """
         if (transfer := self._own_backup(document)) is None:
-            return await self._start(document, follows_failure=failed is not None)
+            try:
+                return await self._start(document, follows_failure=failed is not None)
+            except StopNeededError as error:
+                return await self._ask_for_stop(document, str(error))
         if transfer.state is TransferState.SKIPPED:
             return Gated(_SKIPPING)  # the next call opens the gate
         if transfer.is_active:
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
         if transfer.state is not TransferState.SUCCEEDED:
-            return self._held(document, transfer.error or transfer.message or f"it was {transfer.state}")
+            return await self._after_failure(document, transfer)
         await self._store(document, with_backup(current_deploy(document), transfer, failed))
         return OPEN
 
     async def _start(self, document: SpecDocument, *, follows_failure: bool) -> Gated:
+        """Start the backup. Raises StopNeededError if it has no dump, and may not make the stop that its files need."""
         stack = document.key.name
         generation = document.generation
         who = document.history[0].who
@@ -153,7 +159,12 @@ class ReleaseBackups:
         request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
         request = replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
         if (policy := policy_of(document)) and policy.before_release is not True:
-            request = replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
+            if await self.requests.has_dumps(document):
+                request = replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
+            else:
+                request = replace(
+                    request, needs_files=True, never_stops=current_deploy(document).backup_stop != "allowed"
+                )
         if follows_failure and request.must_be_quick:
             request = replace(request, without_files=AFTER_FAILURE)
         if waiting := await self._wait_for_other(stack):
@@ -162,6 +173,8 @@ class ReleaseBackups:
             return Gated(waiting)
         try:
             transfer = await self.transfers.start(request)
+        except StopNeededError:
+            raise
         except (NotFoundError, RefusedError) as error:
             waiting = await self._wait_for_other(stack)  # another transfer may have begun meanwhile
             return Gated(waiting) if waiting else self._held(document, str(error))
@@ -176,6 +189,18 @@ class ReleaseBackups:
             return ""
         holder = self.volumes.rival(covered.cluster, [member.volume for member in covered.members], stack)
         return f"{_BACKING_UP}: waiting for a running {holder.kind} of its volumes" if holder else ""
+
+    async def _after_failure(self, document: SpecDocument, backup: StackTransfer) -> Gated:
+        """Hold the deploy. If the backup has failed because it could neither freeze nor stop, ask for the stop."""
+        if backup.state is TransferState.FAILED and backup.freeze_fault:
+            return await self._ask_for_stop(document, f"the files need a stop, because skep {backup.freeze_fault}")
+        return self._held(document, backup.error or backup.message or f"it was {backup.state}")
+
+    async def _ask_for_stop(self, document: SpecDocument, cause: str) -> Gated:
+        """Hold the deploy, and note that its retry agrees to the stop."""
+        await self._store(document, replace(current_deploy(document), backup_stop="asked"))
+        advice = way_to_stop(self.requests.catalog.site_of(document), document.key.name)
+        return Gated(failure=f"the deploy is blocked, because it needs a backup first, and {cause}. {advice}")
 
     def _held(self, document: SpecDocument, cause: str) -> Gated:
         """Close the gate with a failure, which holds the deploy until a user acts."""

@@ -8,6 +8,7 @@ import json
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.retention_holds import RetentionHolds
+from skep.controller.backups.uncovered import UncoveredData
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
@@ -46,10 +47,13 @@ class Deliveries:
     catalog: SpecCatalog
     observations: Observations
     restored_keeps: RetentionHolds
+    uncovered: UncoveredData
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""
-        return tuple(filter(None, map(self.view, await self.catalog.list(Kind.STACK))))
+        views = filter(None, map(self.view, await self.catalog.list(Kind.STACK)))
+        waiting = await self.uncovered.waiting_stacks()
+        return tuple(replace(view, lacks_backups=view.stack in waiting) for view in views)
 
     def view(self, document: SpecDocument) -> DeliveryView | None:
         view = _view(document)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.controller.stacks.admission import stack_faults, swarm_service_faults
+from skep.controller.stacks.admission import host_folder_faults, stack_faults, swarm_service_faults
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
 from skep.model.domains import PROXY_NETWORK
@@ -12,6 +12,7 @@ from skep.model.errors import Fault
 from skep.model.remarks import Remark, as_notes
 from skep.model.risks import Road
 from skep.model.spec import StackSpec
+from skep.model.suggest import SiteKind
 from skep.model.volumes import backup_policies, kept_volumes
 from skep.planner.backups.database_upgrades import moving_tag_risks
 from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
@@ -35,6 +36,7 @@ def faults_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec]) -> Iterato
     """
     survey = _survey(spec, folder)
     yield from stack_faults(survey, adopt=False)
+    yield from host_folder_faults(survey)
     yield from _data_faults(survey)
     routed = [service for service in spec.contents.services if service.options.domains]
     if routed and not any(("network", PROXY_NETWORK) in declared(stack.contents) for stack in folder):
@@ -80,6 +82,7 @@ def _survey(spec: StackSpec, folder: Sequence[StackSpec]) -> StackSurvey:
         inventory=Inventory(spec.name),
         workloads=workloads_of(spec, spec.cluster),
         unreachable="the Swarm does not exist yet",
+        site=SiteKind.FOLDER,
     )
 
 

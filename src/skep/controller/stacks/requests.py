@@ -29,7 +29,7 @@ from skep.controller.stacks.abandoned_jobs import (
     running_build_faults,
     with_jobs_left,
 )
-from skep.controller.stacks.admission import stack_faults
+from skep.controller.stacks.admission import host_folder_faults, stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
 from skep.controller.stacks.failed_images import with_failed_images
@@ -51,14 +51,15 @@ from skep.controller.stacks.reruns import (
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, recorded_build_remarks, restored
 from skep.controller.stacks.survey import StackSurvey, Surveyor
+from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.remarks import Remark, as_notes
-from skep.model.risks import SentBuilds
-from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.risks import Road, SentBuilds
+from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import (
     PLAIN,
@@ -70,6 +71,7 @@ from skep.model.views import (
     StackPlanView,
 )
 from skep.planner.backups.dependency_order import graph_of
+from skep.planner.backups.expected_stops import expected_stop
 from skep.planner.backups.members import members_of
 from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.builds import builds_in
@@ -85,15 +87,18 @@ from skep.planner.stacks.before_release import (
     changed_images,
     failed_release,
     kept_note,
+    stop_warning,
     unsaved_note,
     way_past,
 )
 from skep.specs.canonical import to_json
-from skep.store.documents import SpecDocument, spec_of
+from skep.store.documents import SpecDocument
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
-_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Backup|Defaults|[^.]+\.DependsOn)\b")
+_OWN_FIELD = re.compile(
+    r"(Cluster|RollbackOnFailure|ResolveImage|Backup(?!\.Implied)|BackupOff|Defaults|[^.]+\.DependsOn)\b"
+)
 """The fields of a stack that the plans of its services and objects do not show."""
 
 
@@ -132,6 +137,7 @@ class StackRequests:
     pause: SitePause
     risks: StackRisks
     undone_jobs: UndoneJobs
+    usual: UsualBackups
     redirects: RedirectCheck = field(default_factory=RedirectCheck)
 
     async def deployed(self, stack: str, only: Sequence[str] = ()) -> list[str]:
@@ -146,14 +152,16 @@ class StackRequests:
     async def _survey_sent(
         self, spec: StackSpec, cluster: str, request: Sequence[Spec], options: ApplyOptions
     ) -> StackSurvey:
-        """Survey a new deploy, whose abandoned jobs stay as they are."""
+        """Survey a new deploy, whose abandoned jobs stay as they are, and which gets the backups that it lacks."""
         before = await self.catalog.get(spec.key)
         names = jobs_to_leave(spec, before, await self._sent_builds(spec.name, options))
         owned = await OwnedWorkloads(self.catalog).of(spec.name) if names else {}
         jobs = {name: workload for name, workload in owned.items() if name in names and is_kept(workload)}
         if before and jobs:
             spec = with_jobs_left(spec, before, jobs)
-        return leaving(await self.surveyor.survey(spec, cluster, request), sorted(jobs))
+        survey = await self.surveyor.survey(spec, cluster, request)
+        survey = await self.usual.completed(survey, is_rebuild=options.road is Road.RECOVERY)
+        return leaving(survey, sorted(jobs))
 
     async def _sent_builds(self, stack: str, options: ApplyOptions) -> SentBuilds:
         """The origin of a request's builds. Its files cannot name them if the servers keep the records."""
@@ -322,6 +330,8 @@ class StackRequests:
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             deploy = replace(deploy, changes_services=changes_services(plan.stack.services if plan.stack else ()))
             deploy = deploy.leaving(survey.abandoned_jobs)
+            if plan.stack and plan.stack.backs_up and await self._agreed_stops(survey, options):
+                deploy = replace(deploy, backup_stop="allowed")
             mark = options.marks.get(spec.name)
             delivery = None
             if mark:
@@ -373,6 +383,7 @@ class StackRequests:
         notes += [*images.warnings(survey), *cluster_remarks(survey, before)]
         notes += as_notes(await self._rerun_notes(survey, services))
         notes += survey_remarks(survey, services)
+        notes += await self.usual.remarks(survey) if is_new and not survey.rollback else ()
         if survey.rollback and not (await images.builds.records.of(spec.name)).on_servers:
             notes += recorded_build_remarks(survey)
         notes += as_notes(await images.builds.notes(spec)) if is_new else ()
@@ -419,16 +430,46 @@ class StackRequests:
         failed = await self.failed_release(survey.before) if survey.before else None
         if failed and not await self._dumps_after_failure(survey, policy, scope):
             return False, Remark(f"no backup comes first, because {AFTER_FAILURE}. {kept_note(failed)}")
-        if options.no_backup:
-            return False, Remark.warning("no backup comes first, because of --no-backup")
-        if scope.is_forbidden_by(policy):
-            advice = f"To take one, first run `skep stack backup {survey.spec.name} --wait`"
-            return False, Remark(f"no backup comes first, because that would stop {', '.join(scope.stops)}. {advice}")
+        if _skips_set(survey.spec, options):
+            cause = "--no-backup" if options.no_backup else "the rebuild"
+            return False, Remark.warning(f"no backup comes first, because of {cause}")
         if refusal := self.pause.refusal(way_past(survey.site, survey.spec.name)):
             return True, Remark.warning(f"the deploy needs a backup first, but {refusal}")
+        services = survey.earlier_contents().services
+        if stops := await self._needed_stops(survey):
+            is_asked = options.road is Road.INSTALL
+            return True, stop_warning(survey.site, survey.spec.name, stops, services, is_asked=is_asked)
         note = backup_note(policy, scope, changed, follows_failure=failed is not None)
-        outage = backup_outage_note(policy, scope, survey.earlier_contents().services)
+        outage = backup_outage_note(scope.stops, services) if policy.before_release is True else ""
         return True, Remark(f"{note.text}. {outage}") if outage else note
+
+    async def _needed_stops(self, survey: StackSurvey) -> tuple[str, ...]:
+        """The services that must stop if the release is to have any backup, although the policy does not allow that."""
+        policy = survey.spec.contents.backup
+        if policy is None or policy.before_release is True:
+            return ()
+        scope = await self._backup_scope(survey)
+        was_asked = survey.before is not None and current_deploy(survey.before).backup_stop == "asked"
+        if scope.frozen and not scope.dumps and (was_asked or await self._cannot_freeze(survey, scope.frozen)):
+            scope = await self._backup_scope(survey, can_freeze=False)
+        return () if scope.dumps else scope.stops
+
+    async def _cannot_freeze(self, survey: StackSurvey, volumes: Sequence[str]) -> bool:
+        """Whether a freeze of these volumes is known to fail: earlier ones have, or skep has no login for a node."""
+        cluster = survey.cluster.name
+        pins = self.volumes.pins
+        if expected_stop(pins.transfers.of(cluster, volume) for volume in volumes):
+            return True
+        homes = {pin.node_id for volume, pin in (await pins.stored(cluster)).items() if volume in volumes}
+        try:
+            nodes = await survey.manager.nodes() if survey.manager else ()
+        except UnavailableError:
+            return False
+        return not all([await self.volumes.has_login(cluster, node) for node in nodes if node.id in homes])
+
+    async def _agreed_stops(self, survey: StackSurvey, options: ApplyOptions) -> tuple[str, ...]:
+        """The `_needed_stops` to which the sender has agreed. Only `skep install` and `skep deploy` ask."""
+        return await self._needed_stops(survey) if options.road is Road.INSTALL else ()
 
     async def _at_risk(
         self, survey: StackSurvey, services: Sequence[ServicePlanView], images: StackImages
@@ -437,10 +478,11 @@ class StackRequests:
 
         A tag that could not be looked up counts, since the registry may answer the deploy's next lookup.
         """
-        specs = _stored_workloads(survey)
+        specs = survey.stored_workloads()
         own = {spec.name: spec for spec in specs if survey.own_workload(spec.name)}
         pins = await self.volumes.pins.stored(survey.cluster.name)
-        if not members_of(survey.spec.name, None, specs if own else [*specs, *survey.workloads], pins).members:
+        policy = survey.spec.contents.backup
+        if not members_of(survey.spec.name, policy, specs if own else [*specs, *survey.workloads], pins).members:
             return []
         unknown = (
             name for name in images.failed if name in survey.services and "@" in image_of(survey.services[name].spec)
@@ -448,18 +490,18 @@ class StackRequests:
         reruns = planned_reruns(survey, services, await self.undone_jobs.of(survey.spec.name))
         return sorted({*changed_images(services, survey.workloads, own), *unknown, *reruns})
 
-    async def _backup_scope(self, survey: StackSurvey) -> BackupScope:
+    async def _backup_scope(self, survey: StackSurvey, *, can_freeze: bool = True) -> BackupScope:
         """Work out what a set before this release would hold and stop.
 
         That set is of the stack as it runs, so a dump that only the new file has does not count.
         """
         stack = survey.spec.name
         policy = survey.spec.contents.backup
-        specs = _stored_workloads(survey)
+        specs = survey.stored_workloads()
         members = members_of(stack, policy, specs, await self.volumes.pins.stored(survey.cluster.name)).members
         graph = graph_of([*(running_revisions(survey.before) if survey.before else ()), survey.spec])
         stopped = {name for name, document in survey.stored.items() if must_not_run(document)}
-        return backup_scope(stack, members, specs, graph, stopped)
+        return backup_scope(stack, members, specs, graph, stopped, can_freeze=can_freeze)
 
     async def _dumps_after_failure(self, survey: StackSurvey, policy: StackPolicy, scope: BackupScope) -> bool:
         """Whether the deploy after a failed release saves the dumps. It must not wait for a database that it fixes."""
@@ -467,17 +509,19 @@ class StackRequests:
             return False
         return not await self._is_rolling([survey.stored[name] for name in scope.dumps])
 
-    async def forbids_set(self, document: SpecDocument, *, follows_failure: bool) -> bool:
-        """Whether the stored deploy must do without a backup now: for a stop, or because of a failed release."""
+    async def dumps_after_failure(self, document: SpecDocument) -> bool:
+        """Like `_dumps_after_failure`, for the stored deploy."""
         spec = stack_of(document.spec)
         policy = spec.contents.backup
-        if policy is None or policy.before_release is True:
-            return follows_failure
+        if policy is None or policy.before_release != AUTO:
+            return False
         survey = await self.survey(spec, [spec])
-        scope = await self._backup_scope(survey)
-        if follows_failure:
-            return not await self._dumps_after_failure(survey, policy, scope)
-        return scope.is_forbidden_by(policy)
+        return await self._dumps_after_failure(survey, policy, await self._backup_scope(survey))
+
+    async def has_dumps(self, document: SpecDocument) -> bool:
+        """Whether a backup of the stack as it runs would hold a dump."""
+        spec = stack_of(document.spec)
+        return bool((await self._backup_scope(await self.survey(spec, [spec]))).dumps)
 
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
@@ -547,7 +591,7 @@ def _has_guard(spec: StackSpec) -> bool:
 def _changes_of(stack: str, plan: PlanView) -> tuple[str, ...]:
     """The changes of a deploy, as its history lists them."""
     changes = tuple(summary(stack, plan.stack or StackPlanView()))
-    if any(own.field.startswith("Backup.") for own in plan.fields):
+    if any(own.field.startswith("Backup") for own in plan.fields):
         changes += ("backup policy changed",)
     if any(own.field == "Defaults" for own in plan.fields):
         changes += ("new defaults",)
@@ -556,6 +600,8 @@ def _changes_of(stack: str, plan: PlanView) -> tuple[str, ...]:
 
 def _request_faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
     faults = [*stack_faults(survey, adopt=options.adopt)]
+    if options.road is not Road.RECOVERY:
+        faults += host_folder_faults(survey)
     if options.sender and options.sender.builds is SentBuilds.RUNNING:
         faults += running_build_faults(survey)
     return faults
@@ -570,16 +616,16 @@ def _generation(survey: StackSurvey) -> int:
     return survey.before.generation if survey.before else 0
 
 
-def _stored_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
-    """The cluster's workloads before the deploy."""
-    documents = (survey.stored[name] for name in sorted(survey.local & survey.stored.keys()))
-    stored = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
-    return [spec for spec in stored if isinstance(spec, WorkloadSpec)]
-
-
 def _skips_set(spec: StackSpec, options: ApplyOptions) -> bool:
-    """Whether `--no-backup` skips a backup that the stack's policy asks for before a release."""
-    return options.no_backup and spec.contents.backup is not None and bool(spec.contents.backup.before_release)
+    """Whether the request skips a backup that the stack's policy asks for before a release.
+
+    A rebuild is held up neither by an implied policy, nor by the question about a stop.
+    """
+    policy = spec.contents.backup
+    if policy is None or not policy.before_release:
+        return False
+    is_optional = policy.implied or (policy.while_ == "stopped" and policy.before_release is not True)
+    return options.no_backup or (options.road is Road.RECOVERY and is_optional)
 
 
 def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:

@@ -162,11 +162,12 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
 
 def _with_current_guards(contents: StackContents, current: StackContents) -> StackContents:
     """Give the restored services their newest `unsaved`, so that a rollback does not lift the guard of a database."""
-    newest = {service.name: service.options.unsaved for service in current.services}
-    services = (
-        replace(service, options=replace(service.options, unsaved=newest.get(service.name, service.options.unsaved)))
-        for service in contents.services
-    )
+    newest = {service.name: service.options for service in current.services}
+    services = []
+    for service in contents.services:
+        guards = newest.get(service.name, service.options)
+        options = replace(service.options, unsaved=guards.unsaved, unsaved_paths=guards.unsaved_paths)
+        services.append(replace(service, options=options))
     return replace(contents, services=tuple(services))
 
 
@@ -175,13 +176,21 @@ def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Map
     workloads = with_newest_policies(workloads_of(spec, ""), _workload_history(document, running))
     # As with a volume, a removed policy returns only if the target has one.
     revisions = readable(document.history) if spec.contents.backup else document.history[:1]
-    stacks = (stack_of(revision.spec) for revision in revisions)
-    if covered := next((stack for stack in stacks if stack.contents.backup), None):
-        workloads = with_newest_set(workloads, workloads_of(covered, ""), next(_workload_history(document, running)))
+    stacks = [stack for revision in revisions if (stack := stack_of(revision.spec)).contents.backup]
+    if _has_written_policy(spec):  # the implied one only stands in for a policy that a release has dropped
+        stacks = [*filter(_has_written_policy, stacks)]
+    if covered := next(iter(stacks), None):
+        current = [*next(_workload_history(document, running)), *(() if _has_written_policy(covered) else workloads)]
+        workloads = with_newest_set(workloads, workloads_of(covered, ""), current)
         spec = replace(spec, contents=replace(spec.contents, backup=covered.contents.backup))
     pairs = zip(spec.contents.services, workloads, strict=True)
     services = tuple(replace(service, options=origin_of(workload).options) for service, workload in pairs)
-    return replace(spec, contents=replace(spec.contents, services=services))
+    backup_off = stack_of(document.spec).contents.backup_off and spec.contents.backup is None
+    return replace(spec, contents=replace(spec.contents, services=services, backup_off=backup_off))
+
+
+def _has_written_policy(spec: StackSpec) -> bool:
+    return spec.contents.backup is not None and not spec.contents.backup.implied
 
 
 def _workload_history(document: SpecDocument, running: Mapping[str, SpecDocument]) -> Iterator[Sequence[WorkloadSpec]]:

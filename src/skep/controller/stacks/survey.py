@@ -110,6 +110,12 @@ class StackSurvey:
         specs = (spec_of(one.spec) for name, one in self.stored.items() if self.own_workload(name) and not one.fault)
         return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
 
+    def stored_workloads(self) -> list[WorkloadSpec]:
+        """The cluster's workloads before the request."""
+        documents = (self.stored[name] for name in sorted(self.local & self.stored.keys()))
+        specs = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
+        return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+
     def path_changes(self) -> list[PathChange]:
         """The changes of paths that leave data behind, also in the services that the request would adopt."""
         return path_changes([*self.deployed(), *self.unmanaged()], self.workloads)

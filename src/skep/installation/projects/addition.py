@@ -21,6 +21,7 @@ from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents
+from skep.planner.backups.host_folders import undecided_folders
 from skep.planner.backups.members import members_of
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.dumps import database_to_advise
@@ -75,6 +76,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
         _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
     if len(destination.repositories) == 1:
         _add_backup(draft, decisions, destination)
+    _list_host_folders(draft, destination)
     # A fresh draft hides only the code that was dropped on purpose.
     stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
@@ -145,6 +147,19 @@ def _add_backup(draft: Draft, decisions: Decisions, destination: Destination) ->
             draft.own_section("services", name, EXTENSION)["database"] = database
     if every := _backup_interval(draft.name, decisions, read_draft(draft, destination.defaults).contents):
         draft.own_section(EXTENSION)["backup"] = {"to": repository, "every": every}
+
+
+def _list_host_folders(draft: Draft, destination: Destination) -> None:
+    """List the project's absolute paths as `unsaved`, since a stack with backups is refused for them otherwise."""
+    contents = read_draft(draft, destination.defaults).contents
+    workloads = [workload_of(service, draft.name, "", "never") for service in contents.services]
+    for folder in undecided_folders(workloads) if contents.policies else ():
+        settings = draft.own_section("services", folder.service, EXTENSION)
+        settings.setdefault("unsaved", []).append(escaped(folder.target))
+        draft.warnings.append(
+            f"no backup will have the host folder {folder.source}, so {folder.service} lists it as `unsaved`. "
+            f"To have it saved, write `{folder.as_path}` in the project's file, and add the project again"
+        )
 
 
 def _backup_interval(stack: str, decisions: Decisions, contents: StackContents) -> str:

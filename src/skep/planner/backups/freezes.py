@@ -94,12 +94,30 @@ def without_obstacles(
     return tuple(replace(item, is_frozen=False) if item.home_id in unable else item for item in items), notes
 
 
+NO_IMPLIED_STOP = (
+    "The usual schedule stops no service. To allow the stop, write a `schedule` in the backup policy. Files without a "
+    "database can have `while: running` instead"
+)
+
+
+def is_implied(due_s: float, policy: BackupPolicy | None) -> bool:
+    """Whether a backup serves a schedule that no file has written. It freezes in place of any stop, or fails."""
+    return bool(due_s and policy and policy.has_implied_schedule)
+
+
+def stop_refusal(stops: Sequence[str]) -> str:
+    """The error of a backup that would have to stop these services, and may not."""
+    return f"the files cannot be saved without a stop of {', '.join(stops)}"
+
+
 def may_stop(due_s: float, last_due_s: float, policy: BackupPolicy | None) -> bool:
     """Whether the backup of this due time may stop the writers that it cannot freeze. One by hand has 0, and may.
 
     `last_due_s` is that of the last scheduled backup which has done so. Each calendar day gets one stop, so the stops
     of an hourly schedule stay at night.
     """
+    if is_implied(due_s, policy):
+        return False
     zone = ZoneInfo((policy and policy.timezone) or "UTC")
     if not due_s or datetime.fromtimestamp(due_s, zone).date() != datetime.fromtimestamp(last_due_s, zone).date():
         return True

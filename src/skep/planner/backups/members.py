@@ -5,6 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
+from skep.model.domains import PROXY_NETWORK
+from skep.model.open_ports import PROXY_PORTS, open_ports
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.volumes import Pin, backup_policies, is_local
 from skep.planner.volumes.checks import data_mounts
@@ -23,6 +25,7 @@ class Exclusion(StrEnum):
     REMOTE = "remote"
     SCATTERED = "scattered"
     BORROWED = "borrowed"
+    PROXY = "proxy"
 
     @property
     def text(self) -> str:
@@ -39,6 +42,7 @@ _TEXTS = {
     Exclusion.REMOTE: "its data is not on a node's disk",
     Exclusion.SCATTERED: "its services have several replicas, and each node has its own copy",
     Exclusion.BORROWED: "the stack only reads it, and a service outside the stack writes it",
+    Exclusion.PROXY: "only a written policy covers the volumes of the proxy",
 }
 
 
@@ -118,6 +122,7 @@ def members_of(
     default_while = policy.while_ if policy else "stopped"
     whiles = dict(pair for option in options.values() for pair in option.whiles)
     whiles |= dict.fromkeys(dumpers, _RUNNING)  # a dump needs its service running
+    of_proxy = _proxy_volumes(services.values()) if isinstance(policy, StackPolicy) and policy.implied else set()
     members: dict[str, Member] = {}
     outside: dict[str, ExcludedMount] = {}
     for name, spec in services.items():
@@ -125,6 +130,7 @@ def members_of(
             volume = mount.source
             reason = Exclusion.OWN_POLICY if volume in own_policies else unsuited(mount)
             reason = reason or _exclusion_by_use(volume, stack, specs, pins.get(volume))
+            reason = reason or (Exclusion.PROXY if volume in of_proxy else None)
             if reason:
                 key = volume or f"{name}:{mount.target}"
                 outside.setdefault(key, ExcludedMount(volume or mount.target, reason, name))
@@ -137,6 +143,22 @@ def members_of(
 
 
 _RUNNING: While = "running"
+
+
+def _proxy_volumes(services: Iterable[WorkloadSpec]) -> set[str]:
+    """The volumes that only the site's proxy mounts. It orders new certificates, and a freeze would halt every site."""
+    own: set[str] = set()
+    others: set[str] = set()
+    for spec in services:
+        (own if _is_proxy(spec) else others).update(mount.source for mount in spec.mounts)
+    return own - others
+
+
+def _is_proxy(spec: WorkloadSpec) -> bool:
+    """Whether a service takes the web's ports for others. An application that publishes them itself has real data."""
+    ports = open_ports(spec.stack.body) if spec.stack else ()
+    is_router = PROXY_NETWORK in spec.networks or "traefik" in spec.image
+    return is_router and any(port.number in PROXY_PORTS for port in ports)
 
 
 def unsuited(mount: Mount) -> Exclusion | None:

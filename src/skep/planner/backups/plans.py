@@ -400,6 +400,8 @@ def with_while(request: TransferRequest, route: TransferRoute, policy: BackupPol
     if request.kind is not BACKUP:
         return route.items
     during = request.during or (policy.while_ if policy else "stopped")
+    if during == "stopped" and freezes.is_implied(request.due_s, policy):
+        during = "frozen"
     is_frozen = during == "frozen" and route.on_swarm
     return [replace(item, is_running=during == "running", is_frozen=is_frozen) for item in route.items]
 

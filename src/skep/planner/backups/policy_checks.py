@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import NamedTuple
 
-from skep.model.backup_policy import AUTO, WITHOUT_STOP, BackupPolicy, BeforeRelease, Keep, StackPolicy
+from skep.model.backup_policy import BackupPolicy, Keep, StackPolicy
 from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
 from skep.model.remarks import Remark
@@ -121,7 +121,8 @@ def _why_scattered(volume: str, cluster: ClusterFacts) -> str:
 
 
 def _has_other_policy(spec: WorkloadSpec, mount: Mount) -> bool:
-    return any(own.source == mount.source and own.backup not in (None, mount.backup) for own in spec.mounts)
+    policies = (own.backup for own in (*spec.mounts, mount) if own.source == mount.source)
+    return len({policy.as_written() for policy in policies if policy}) > 1
 
 
 def _owner(other: WorkloadSpec, spec: WorkloadSpec) -> str:
@@ -178,12 +179,6 @@ def _backups_by_volume(specs: Sequence[WorkloadSpec], *, can_freeze: bool) -> di
     return {volume: _VolumeBackups(policy, stopped_for(volume, policy)) for volume, policy in policies.items()}
 
 
-_RELEASE_CONDITIONS: Mapping[BeforeRelease, str] = {
-    AUTO: ", with the files only if that is quick and stops nothing",
-    WITHOUT_STOP: ", if that stops nothing",
-}
-
-
 def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
     """Describe a policy in a line, or return "" without one."""
     if policy is None:
@@ -202,8 +197,7 @@ def policy_text(policy: BackupPolicy | None, now_s: float) -> str:
         if policy.every_s:
             text += f"; frequent backups run every {duration_text(policy.every_s)}"
         if policy.before_release:
-            condition = _RELEASE_CONDITIONS.get(policy.before_release, "")
-            text += f"; a backup precedes each release{condition}"
+            text += "; a backup precedes each release"
         text += f"; drills run {when(policy.drill)}"
     return text
 
@@ -217,7 +211,9 @@ def _backups_text(volume: str, backups: _VolumeBackups, now_s: float) -> str:
         else f"only by `skep volume backup {volume}`"
     )
     outage = "No service stops for it"
-    if stops:
+    if stops and policy.has_implied_schedule:
+        outage = f"A backup by hand stops {listing(list(stops))}. A nightly one fails if it cannot freeze them instead"
+    elif stops:
         limit = duration_text(policy.stop_deadline_s)
         outage = f"Each backup stops {listing(list(stops))} while it reads the volume again, for at most {limit}"
     return f"volume {volume} is backed up to {policy.to} {when}. {outage}. {kept_text(policy.keep)}"

@@ -18,6 +18,7 @@ from skep.model.suggest import SiteKind
 from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
 from skep.model.upkeep import Chore, Setback, UpkeepRecord
 from skep.planner.backups.clocks import is_future, last_past_s
+from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied
 from skep.planner.backups.reports import noun_and_name, subject_of
 from skep.planner.backups.upkeep import DAY_S, Covered, UpkeepTask, declared_by, is_held, retry_s, title_of
 from skep.planner.explain.object_problems import listing
@@ -152,6 +153,8 @@ def _backup_problem(
     advice = (
         f"Fix the cause. The next good backup ends this problem. To take one: `skep volume backup {record.volume}`."
     )
+    if failures and failures[0].freeze_fault and is_implied(failures[0].due_s, policy):
+        advice = f"{NO_IMPLIED_STOP}. {advice}"
     if failures and (policy or _is_recent(failures[0], now_s)):
         problem = _on_volume(record, "Backup", "BackupFailed", f"its last backup failed; {last}", advice)
         return replace(

@@ -40,15 +40,25 @@ _RANKS = (
 _Backup = TypeVar("_Backup", bound=BackupSet | Snapshot)
 
 
-def covered_by(keep: Keep | None, newest_first: Sequence[_Backup], now_s: float) -> Iterator[_Backup]:
+def covered_by(
+    keep: Keep | None, newest_first: Sequence[_Backup], now_s: float, implied_since_s: float = 0.0
+) -> Iterator[_Backup]:
     """The backups that stay, perhaps with repeats. Without `keep`, these are all.
 
     The rules apply to each group of `_RANKS`, and once more without its backups from the future. So an unusual or
     frequent backup stays as long as any other, but takes no other's place.
+
+    They also apply without the backups of a schedule that is `implied_since_s`. A user with `keep: {last: 12}` and a
+    backup by hand each month would otherwise lose that year within twelve nights.
     """
     if keep is None or keep == Keep():
         yield from newest_first
         return
+    if implied_since_s:
+        asked_for = [
+            one for one in newest_first if one.reason is not SetReason.SCHEDULE or one.time_s < implied_since_s
+        ]
+        yield from covered_by(keep, asked_for, now_s)
     for reasons in _RANKS:
         candidates = [backup for backup in newest_first if backup.reason in reasons]
         yield from _by_rules(candidates, keep)
@@ -72,13 +82,19 @@ def _by_rules(newest_first: Sequence[_Backup], keep: Keep) -> Iterator[_Backup]:
 
 
 def surplus_backups(
-    listing: Listing, cluster: str, volume: str, keep: Keep | None, spared: Collection[str], now_s: float
+    listing: Listing,
+    cluster: str,
+    volume: str,
+    keep: Keep | None,
+    spared: Collection[str],
+    now_s: float,
+    implied_since_s: float = 0.0,
 ) -> list[str]:
     """The IDs of a volume's own backups to forget. Those of other clusters and Swarms stay, as do the `spared` IDs."""
     own = (cluster, listing.origin, volume, SnapshotKind.BACKUP)
     backups = [found for found in listing.snapshots if (found.cluster, found.origin, found.volume, found.kind) == own]
     newest_first = sorted(backups, key=lambda backup: backup.time_s)[::-1]
-    kept = {*spared, *(backup.id for backup in covered_by(keep, newest_first, now_s))}
+    kept = {*spared, *(backup.id for backup in covered_by(keep, newest_first, now_s, implied_since_s))}
     # A snapshot's time is its node's, which may be far behind. The day of a user's request is the server's.
     kept |= {backup.id for backup in backups if backup.manual_on >= utc_day(now_s - MANUAL_S)}
     return [backup.id for backup in newest_first if backup.id not in kept]

@@ -15,7 +15,7 @@ from skep.model.engine import Node
 from skep.model.errors import RefusedError
 from skep.model.images import is_of_tag
 from skep.model.rebuild import Fill
-from skep.model.restic import Listing, Repository, Snapshot, SnapshotKind
+from skep.model.restic import Listing, Snapshot, SnapshotKind
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes import backup_policies, volumes_on, with_volumes
 from skep.planner.backups.clocks import future_text, is_future
@@ -25,9 +25,6 @@ from skep.planner.backups.records import mounted
 from skep.planner.render.constraints import constraint_parts, explain_unmet, is_open, node_meets
 from skep.planner.sets import newest
 from skep.planner.sets.choice import is_taken_by, sets_of
-from skep.planner.sets.gaps import host_of
-from skep.planner.stacks.delivery import needs_of
-from skep.planner.stacks.objects import declared
 from skep.planner.volumes.pins import linked, pinned_by, stack_mates, stack_rank, unmet_constraints
 
 # --- The folder alone
@@ -53,21 +50,6 @@ def covers_of(stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec]) ->
             members = members_of(stack.name, policy, workloads, {}).members
             found += [Cover(member.volume, stack.name, policy.to, False) for member in members]
     return found
-
-
-def serving(repository: Repository, stacks: Sequence[StackSpec]) -> set[str]:
-    """The stacks that must run before the repository can open."""
-    network = ("network", repository.network)
-    host = host_of(repository).removeprefix("tasks.")
-    needs = needs_of(stacks)
-    makers = {stack.name for stack in stacks if network in declared(stack.contents)}
-    hosts = {
-        stack.name
-        for stack in stacks
-        for service in stack.contents.services
-        if needs[stack.name] & makers and host in (service.name, f"{stack.name}_{service.name}")
-    }
-    return {name for first in makers | hosts for name in needs[first]}
 
 
 def old_hosts(workloads: Sequence[WorkloadSpec], nodes: Sequence[Node]) -> Iterator[str]:

@@ -13,6 +13,7 @@ Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the sta
   `dumps_only.py` says when a backup does without the files.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
   `recipes.py` has skep's own commands for `x-skep.database`.
+- Defaults: `usual_policy.py` implies a missing policy or schedule, and `serving.py` finds a repository's own stack.
 - The backups of `every`: `frequent.py` has their times, and `frequent_problems.py` their alert.
 - History: `records.py` changes a stack's document, `due_times.py` serves the scheduler, and `retention.py` decides
   which snapshots are forgotten. `shrunk_dumps.py` notices an emptied database, and keeps its last good backup.

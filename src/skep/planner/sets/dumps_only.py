@@ -6,7 +6,7 @@ are left out if they should take a minute or more, and given up after three. Lik
 out files whose backup would stop a service, since that would be an outage four times an hour.
 
 Such a backup gets no *seal*, the last snapshot that marks a backup as complete. So it never counts as a set. If the
-stack has no dump, nothing is left to save, and the backup is skipped.
+stack has no dump, nothing is left to save: a frequent backup is then skipped, and a release waits for the files.
 """
 
 import math
@@ -126,7 +126,8 @@ def why_given_up(
     """Why a backup ends without the files that it has begun to save, and without a failure, or ""."""
     files = volume_transfer.transfer
     has_failed = volume_transfer.outcome is TransferState.FAILED
-    if has_failed and files.freeze_fault and stored.volumes and not stored.volumes.may_stop:
+    needs_stop = files.freeze_fault and stored.volumes and not stored.volumes.may_stop
+    if has_failed and needs_stop and not (stored.request and stored.request.needs_files):
         return f"the files need a stop, which this backup may not make: {files.freeze_fault}"
     if not (stored.request and stored.request.must_be_quick):
         return ""

@@ -17,15 +17,13 @@ from skep.model.images import registry_host
 from skep.model.restic import Repository
 from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
-from skep.model.volumes import NO_DATA, Pin, backup_policies, is_on_disk
+from skep.model.volumes import Pin, backup_policies, is_on_disk
+from skep.planner.backups.host_folders import is_listed, is_path_with_data
 from skep.planner.backups.members import Exclusion, members_of, unsuited
 from skep.planner.builds import builds_in
 from skep.planner.stacks.objects import declared, external, references
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
-
-_OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")
-"""Paths that any new host has too. Monitoring agents mount them."""
 
 _HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)\]|([^:/]+))")
 """Finds the host in a repository's URL: an IPv6 address in the first group, and any other in the second."""
@@ -114,7 +112,7 @@ def _mounts(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     for workload in contents.workloads:
         for mount in workload.mounts:
             name = mount.source
-            if _is_path_with_data(mount):
+            if is_path_with_data(mount):
                 advice = "turn it into a volume or a config"
                 yield Gap(GapKind.BIND_MOUNT, name, "skep saves no path of a node", advice), workload.name
             elif name in covered and name not in contents.backed_up:
@@ -125,16 +123,12 @@ def _mounts(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
 
 def data_on_nodes(workloads: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> set[str]:
     """The volumes and paths of these workloads that would be lost with their nodes, unless they have a backup."""
-    mounts = (mount for workload in workloads for mount in workload.mounts)
+    mounts = (mount for workload in workloads for mount in workload.mounts if not is_listed(workload, mount.target))
     return {
         mount.source
         for mount in mounts
-        if _is_path_with_data(mount) or _is_lost_with_node(mount, pins.get(mount.source))
+        if is_path_with_data(mount) or _is_lost_with_node(mount, pins.get(mount.source))
     }
-
-
-def _is_path_with_data(mount: Mount) -> bool:
-    return mount.type == "bind" and not (NO_DATA.fullmatch(mount.source) or _OF_HOST.fullmatch(mount.source))
 
 
 def _is_lost_with_node(mount: Mount, pin: Pin | None) -> bool:
@@ -166,7 +160,7 @@ def _images(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
     """The images that exist only inside the cluster, each with a service."""
     advice = "push it to a registry outside the cluster"
     for workload in (workload for workload in contents.workloads if not is_build(workload.image)):
-        if _is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), contents.addresses):
+        if is_node(re.sub(r":[0-9]+$", "", registry_host(workload.image)).strip("[]"), contents.addresses):
             yield Gap(GapKind.IMAGE, workload.image, "its registry is on a node", advice), workload.name
         elif workload.image in contents.local_images:
             yield Gap(GapKind.IMAGE, workload.image, "no registry is known to have it", advice), workload.name
@@ -189,7 +183,7 @@ def _place_inside(repository: Repository, addresses: Collection[str]) -> str:
     if repository.folder:
         return "a folder of the nodes"
     host = host_of(repository)
-    return f"on node {host}" if host and _is_node(host, addresses) else ""
+    return f"on node {host}" if host and is_node(host, addresses) else ""
 
 
 def host_of(repository: Repository) -> str:
@@ -198,7 +192,8 @@ def host_of(repository: Repository) -> str:
     return (found[1] or found[2]) if found else ""
 
 
-def _is_node(host: str, addresses: Collection[str]) -> bool:
+def is_node(host: str, addresses: Collection[str]) -> bool:
+    """Whether a host name or an address leads to a node with one of these addresses."""
     known = (*addresses, "localhost", "127.0.0.1", "::1")
     return normal_address(host.lower()) in [normal_address(address.lower()) for address in known]
 

@@ -32,6 +32,7 @@ from skep.model.sets import (
 )
 from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.database_files import file_notes
+from skep.planner.backups.host_folders import undecided_folders
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import LATE_WRITES, why_closed
 from skep.planner.backups.reports import ID_SHOWN
@@ -157,6 +158,9 @@ def with_parts_and_steps(
     volumes = replace(volumes_request(stored, stack, items), awaits_dumps=overlaps)
     size = sum(part.size_bytes or 0 for part in parts) if backup else None
     transfer = replace(stored.transfer, set_id=volumes.set_id, parts=parts, size_bytes=size, message="about to start")
+    if transfer.kind is BACKUP:
+        folders = dict.fromkeys(folder.source for folder in undecided_folders(stack.services.values()))
+        transfer = replace(transfer, unsaved=tuple(folders))
     has_builds = _has_builds(transfer, stack, backup)
     return with_steps(replace(stored, transfer=transfer, volumes=volumes), stack.services, has_builds=has_builds)
 
@@ -200,7 +204,7 @@ def _recipes(stack: CoveredStack) -> dict[str, str]:
 # --- Backups
 
 
-def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
+def items_to_back_up(observed: StackObservation, *, prefers_freeze: bool = False) -> list[TransferItem]:
     """The volumes that a backup saves. Raises RefusedError if there is none."""
     if not observed.members_to_save:
         refusal = f"stack {observed.stack.name} has no volume that a backup can include"
@@ -209,7 +213,7 @@ def items_to_back_up(observed: StackObservation) -> list[TransferItem]:
         TransferItem(
             member.volume,
             is_running=member.while_ == "running",
-            is_frozen=member.while_ == "frozen",
+            is_frozen=member.while_ == "frozen" or (prefers_freeze and member.while_ == "stopped"),
             is_dump=bool(member.dumped_by),
         )
         for member in observed.members_to_save

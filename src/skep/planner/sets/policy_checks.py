@@ -20,6 +20,7 @@ from skep.model.transfers import TransferItem
 from skep.model.volumes import Pin, backup_policies
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.dependency_order import graph_of, stopped_for
+from skep.planner.backups.freezes import NO_IMPLIED_STOP
 from skep.planner.backups.members import Member, Membership, members_of, services_of
 from skep.planner.backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
 from skep.planner.backups.stack_volumes import stop_notes
@@ -27,6 +28,8 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
 
 _PATH = "x-skep.backup"
+
+_NEEDS_POLICY = "needs a backup policy of the stack; add `x-skep: {backup: REPOSITORY}` at the top of the file"
 
 
 def set_faults(
@@ -37,7 +40,7 @@ def set_faults(
     services = services_of(stack, cluster.specs)
     if policy is None:
         paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.has_jobs)
-        yield from (Fault("needs a backup policy of the stack", path) for path in paths)
+        yield from (Fault(_NEEDS_POLICY, path) for path in paths)
         return
     if policy.to not in repositories:
         yield repository_fault(policy.to, repositories, f"{_PATH}.to")
@@ -193,7 +196,9 @@ def set_notes(
         yield Remark(_summary(stack, effects, now_s))
     elif members:
         yield from as_notes(_backup_notes(stack, effects, now_s))
-        if effects.stops:
+        if effects.stops and effects.policy.has_implied_schedule:
+            yield _implied_stop_note(effects)
+        elif effects.stops:
             yield from as_notes(_stop_notes(stack, effects, sizes))
         if effects.policy.every_s:
             yield _frequent_note(stack, effects)
@@ -268,18 +273,23 @@ def _backup_notes(stack: str, effects: PolicyEffects, now_s: float) -> Iterator[
     """Say where and when the stack is backed up, and what the backups hold."""
     policy = effects.policy
     members = effects.data.members
-    takes_dumps = policy.before_release == AUTO and any(member.dumped_by for member in members)
-    avoids_stop = bool(effects.stops) and not isinstance(policy.before_release, bool)
-    is_release_skipped = avoids_stop and not takes_dumps
     times = [due_text(policy.schedule, policy.timezone, now_s)] if policy.schedule else []
-    if policy.before_release and not is_release_skipped:
+    if policy.before_release:
         times.append(f"before each new image{_release_limit(effects)}")
     when = ", and ".join(times) or f"only by `skep stack backup {stack}`"
     volumes = ", ".join(map(_content_text, members))
     yield f"stack {stack} is backed up to {policy.to} {when}{_outage_text(effects)}"
     yield f"each backup holds {volumes}. {kept_text(policy.keep)}"
-    if is_release_skipped:
-        yield f"no backup is taken before a new image, because that would stop {listing(list(effects.stops))}"
+
+
+def _implied_stop_note(effects: PolicyEffects) -> Remark:
+    """Say what the usual schedule does about volumes that need a stop."""
+    names = listing(list(effects.stops))
+    if effects.lacks_freeze:
+        return Remark.warning(f"the nightly backup will fail, because it would have to stop {names}. {NO_IMPLIED_STOP}")
+    return Remark(
+        f"a backup by hand stops {names}. The nightly one only freezes the writers, unless you write a `schedule`"
+    )
 
 
 def _frequent_note(stack: str, effects: PolicyEffects) -> Remark:
@@ -306,11 +316,12 @@ def _content_text(member: Member) -> str:
 def _release_limit(effects: PolicyEffects) -> str:
     """The words that limit the backup before a release, or "" if it is always complete."""
     are_dumped = [bool(member.dumped_by) for member in effects.data.members]
-    if effects.policy.before_release != AUTO or all(are_dumped):
+    if effects.policy.before_release is True or all(are_dumped):
         return ""
     if effects.stops:
-        return " (only its dumps)"
-    return " (only its dumps, if the files take over a minute)" if any(are_dumped) else " if that takes under a minute"
+        return " (only its dumps)" if any(are_dumped) else " (if you agree to its stop)"
+    is_limited = effects.policy.before_release == AUTO and any(are_dumped)
+    return " (only its dumps, if the files take over a minute)" if is_limited else ""
 
 
 def _outage_text(effects: PolicyEffects) -> str:
@@ -320,7 +331,8 @@ def _outage_text(effects: PolicyEffects) -> str:
     if effects.stops:
         return ""
     if effects.freezes:
-        return f". It may freeze {listing(list(effects.freezes))} for a moment, and needs a stop only if that fails"
+        fallback = "" if effects.policy.has_implied_schedule else ", and needs a stop only if that fails"
+        return f". It may freeze {listing(list(effects.freezes))} for a moment{fallback}"
     return ". No service stops for it"
 
 
@@ -387,10 +399,6 @@ def leaving_notes(
     if new is None:
         yield Remark(f"stack {stack} is no longer backed up as one. Its backups stay in repository {old.policy.to}")
         return
-    if old.policy.every_s and not (new.policy.every_s or new.policy.schedule):
-        yield Remark.warning(
-            f"without `every`, stack {stack} loses its nightly backup too. To keep it, write `backup: {new.policy.to}`"
-        )
     covered = {member.volume for member in new.data.members} | backup_policies(specs).keys()
     dumped = {member.volume for member in new.data.members if member.dumped_by}
     for member in old.data.members:

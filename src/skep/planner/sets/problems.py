@@ -12,6 +12,7 @@ from skep.model.spec import Kind
 from skep.model.transfers import TransferState
 from skep.model.volume_views import StackBackupSummary, VolumeView
 from skep.planner.backups.clocks import is_future, last_past_s
+from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.problems import SHOWN_S, suspects_of
@@ -48,6 +49,8 @@ def stack_problems(
         if failed and (lasts_until_success or abs(now_s - failed[0].ended_s) < SHOWN_S):
             problem = _problem(record, failed[0].cluster, kind, _FAILED[kind], f"its last {kind} failed")
             problem = replace(problem, suspects=suspects_of(failed[0]))
+            if covered and failed[0].freeze_fault and is_implied(failed[0].due_s, covered.policy):
+                problem = replace(problem, advice=f"{NO_IMPLIED_STOP}. {problem.advice}")
             if all(transfer.release for transfer in failed):  # the problem of the held deploy covers it, while it lasts
                 problem = replace(problem, id=f"{Kind.STACK}/{record.stack}")
             problems.append(replace(problem, error=failed[0].error, since_s=failed[-1].ended_s))

@@ -97,4 +97,5 @@ def _results(transfer: StackTransfer) -> list[str]:
         ),
         outage if transfer.outage_s else "",
         f"the writers were frozen for {duration_text(round(transfer.frozen_s, 2))}" if transfer.frozen_s else "",
+        f"it lacks {listing(list(transfer.unsaved))}" if transfer.unsaved else "",
     ]

@@ -29,6 +29,7 @@ class Retention:
         takes while the services still run.
     spared: the IDs of sets that stay, or of any of their parts.
     transfers: those that the stack's history still has.
+    implied_since_s: as in `BackupPolicy`.
     """
 
     cluster: str
@@ -36,6 +37,7 @@ class Retention:
     keep: Keep | None
     spared: Collection[str] = ()
     transfers: Sequence[StackTransfer] = ()
+    implied_since_s: float = 0.0
 
 
 def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: StackPolicy) -> set[str]:
@@ -143,8 +145,8 @@ def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> 
     The rules apply to all sets, and again to the whole ones. So a broken set stays as long as any other would, but
     takes no other's place.
     """
-    yield from covered_by(rules.keep, newest_first, now_s)
-    yield from covered_by(rules.keep, [backup for backup in newest_first if backup.is_whole], now_s)
+    for group in (newest_first, [backup for backup in newest_first if backup.is_whole]):
+        yield from covered_by(rules.keep, group, now_s, rules.implied_since_s)
     for backup in newest_first:
         if any(id in rules.spared for id in (backup.id, *(part.snapshot for part in backup.parts))):
             yield backup

@@ -512,6 +512,8 @@ def _failed_with_volumes(stored: StoredStackTransfer, volume_transfer: StoredTra
     """Fail or cancel a transfer with the outcome and the error of its volume transfer."""
     assert volume_transfer.outcome is not None
     stored = _with(stored, step=StackStep.VOLUMES, cause=volume_transfer.transfer.cause)
+    if not volume_transfer.may_stop:
+        stored = _with(stored, freeze_fault=volume_transfer.transfer.freeze_fault)
     return failed(stored, volume_transfer.transfer.error, volume_transfer.outcome)
 
 

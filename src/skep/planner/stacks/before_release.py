@@ -1,7 +1,8 @@
 """Decides whether a deploy backs its stack up first, and what a rollback says about the data.
 
 A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
-The backup before a release may have only the dumps: see `planner/sets/dumps_only.py`.
+The backup before a release may have only the dumps: see `planner/sets/dumps_only.py`. A stack without a dump waits
+for its files. If those need a stop, its deploy is held until a user agrees.
 """
 
 import hashlib
@@ -59,21 +60,23 @@ class BackupScope:
 
     dumps: the services that give a dump.
     stops: the services that its files would stop, even if all nodes can freeze.
+    frozen: the volumes whose writers it freezes.
     """
 
     dumps: tuple[str, ...]
     stops: tuple[str, ...]
     has_files: bool
-    freezes: bool
-
-    def is_forbidden_by(self, policy: StackPolicy) -> bool:
-        """Whether a release takes no backup at all, because the policy allows it no stop."""
-        takes_dumps = policy.before_release == AUTO and bool(self.dumps)
-        return bool(self.stops) and policy.before_release is not True and not takes_dumps
+    frozen: tuple[str, ...]
 
 
 def backup_scope(
-    stack: str, members: Sequence[Member], specs: Sequence[WorkloadSpec], graph: Graph, stopped: Collection[str]
+    stack: str,
+    members: Sequence[Member],
+    specs: Sequence[WorkloadSpec],
+    graph: Graph,
+    stopped: Collection[str],
+    *,
+    can_freeze: bool = True,
 ) -> BackupScope:
     """Work out what a backup of these volumes would do now. `specs` are the cluster's workloads as they run.
 
@@ -83,11 +86,12 @@ def backup_scope(
     needs_stop = {
         member.volume for member in members if member.while_ == "stopped" or f"{stack}_{member.dumped_by}" in idle
     }
+    frozen = tuple(member.volume for member in members if member.while_ == "frozen")
+    needs_stop.update(() if can_freeze else frozen)
     stops = tuple(name for name in stopped_for(needs_stop, specs, graph) if name not in idle)
     databases = (f"{stack}_{member.dumped_by}" for member in members if member.dumped_by)
     dumps = tuple(name for name in databases if name not in idle)
-    freezes = any(member.while_ == "frozen" for member in members)
-    return BackupScope(dumps, stops, has_files=len(dumps) < len(members), freezes=freezes)
+    return BackupScope(dumps, stops, has_files=len(dumps) < len(members), frozen=frozen)
 
 
 def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str], *, follows_failure: bool) -> Remark:
@@ -97,25 +101,40 @@ def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str],
     """
     cause = f"for the image of {', '.join(changed)}"
     whole = f"the stack is first backed up to {policy.to} as it runs now, {cause}"
-    if policy.before_release is True or not scope.has_files:
+    if policy.before_release is True or not (scope.has_files and scope.dumps):
         return Remark(whole, is_routine=True)
-    if policy.before_release != AUTO:
-        limit = ". Its files are left out if their writers cannot be frozen" if scope.freezes else ""
+    if policy.before_release != AUTO and not scope.stops:
+        limit = ". Its files are left out if their writers cannot be frozen" if scope.frozen else ""
         return Remark(whole + limit, is_routine=not limit)
-    condition = "if that stops nothing and should take under a minute"
-    if not scope.dumps:
-        return Remark(f"{whole}, {condition}. Otherwise the release takes no backup")
     dumps = f"the dump of {', '.join(scope.dumps)} is first saved to {policy.to}, {cause}"
     if follows_failure or scope.stops:
         why = AFTER_FAILURE if follows_failure else f"that would stop {', '.join(scope.stops)}"
         return Remark(f"{dumps}. The files are not, because {why}")
-    return Remark(f"{dumps}. So are the files, {condition}", is_routine=True)
+    return Remark(f"{dumps}. So are the files, if that stops nothing and should take under a minute", is_routine=True)
 
 
-def backup_outage_note(policy: StackPolicy, scope: BackupScope, services: Sequence[StackService]) -> str:
+def stop_warning(
+    site: SiteKind, stack: str, stops: Sequence[str], services: Sequence[StackService], *, is_asked: bool
+) -> Remark:
+    """The plan's warning if a release can be backed up only with a stop. Unless the user `is_asked`, it is held."""
+    names = ", ".join(stops)
+    if not is_asked:
+        cause = f"the deploy will wait for you: its backup needs a stop of {names}"
+        return Remark.warning(f"{cause}. {way_to_stop(site, stack)}")
+    outage = backup_outage_note(stops, services)
+    sentences = (f"the backup before this release stops {names}", outage, way_past(site, stack))
+    return Remark.warning(". ".join(filter(None, sentences)))
+
+
+def way_to_stop(site: SiteKind, stack: str) -> str:
+    """The advice for a deploy that is held because its backup needs a stop."""
+    return f"To back up with that stop and then deploy, run `skep stack retry {stack} --wait`. {way_past(site, stack)}"
+
+
+def backup_outage_note(stops: Sequence[str], services: Sequence[StackService]) -> str:
     """Name the domains that are down during the backup before a release, or return "". A hold does not cover that."""
-    stopped = [service for service in services if service.body["Name"] in scope.stops and service.options.domains]
-    if policy.before_release is not True or not stopped:
+    stopped = [service for service in services if service.body["Name"] in stops and service.options.domains]
+    if not stopped:
         return ""
     names = ", ".join(str(service.body["Name"]) for service in stopped)
     domains = ", ".join(domain for service in stopped for domain in service.options.domains)
@@ -165,6 +184,8 @@ def may_back_up_early(policy: StackPolicy | None, history: Sequence[Revision]) -
     """
     if policy is None or not policy.before_release or policy.before_release is True:
         return False
+    if (history[0].deploy or Deploy()).backup_stop:
+        return False
     return any(revision.deploy and revision.deploy.succeeded for revision in history[1:2])
 
 
@@ -179,7 +200,7 @@ def why_skipped(deploy: Deploy, backup: StackTransfer | None, *, follows_failure
         return deploy.why_no_backup
     if backup and backup.state is TransferState.SKIPPED:
         return backup.error or backup.message
-    return AFTER_FAILURE if follows_failure else "that would have stopped services"
+    return AFTER_FAILURE if follows_failure else deploy.why_no_backup
 
 
 def with_set_of(deploy: Deploy, earlier: Deploy) -> Deploy:

@@ -31,6 +31,8 @@ class Verdict(Enum):
     """It is delivered, but `skep install --pull` has not found all of its tags unchanged."""
     PRUNABLE = auto()
     """It is delivered, but `skep deploy --prune` has found parts that are in no file."""
+    UNSAVED = auto()
+    """It is delivered, but lacks the usual backups, and the user has asked for it by name."""
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()

@@ -24,6 +24,7 @@ class LiveContainer:
 
     declared: the mounts of its workload, which say what is disposable.
     unsaved: its workload's setting for a database outside the volumes.
+    unsaved_paths: the paths whose files its workload may lose.
     site: the way in which its stack is deployed, which advice must fit.
     created_s: the wall time of its task's creation.
     """
@@ -35,6 +36,11 @@ class LiveContainer:
     unsaved: Unsaved = "warn"
     site: SiteKind = SiteKind.PLAIN
     created_s: float = 0.0
+    unsaved_paths: Sequence[str] = ()
+
+    def may_lose(self, path: str) -> bool:
+        """Whether `unsaved` lists this path, or a folder around it."""
+        return any(is_within(clean_path(path), listed) for listed in self.unsaved_paths)
 
     @cached_property
     def mounts(self) -> list[Mount]:
@@ -59,7 +65,9 @@ class LiveContainer:
         Docker keeps a volume that a spec mounts by its random name.
         """
         unnamed = (mount for mount in mounts if all(mount.volume != sent.source for sent in self.mounts))
-        return [mount for mount in unnamed if not is_disposable(self.declared, mount.path)]
+        return [
+            mount for mount in unnamed if not (is_disposable(self.declared, mount.path) or self.may_lose(mount.path))
+        ]
 
     def covered_by(self, path: str) -> str:
         """The named volume that would have the files at this path, if no other volume were mounted there. Or ""."""
@@ -111,5 +119,6 @@ def live_containers(
         if spec := declared.get(service.name):
             site = (sites or {}).get(container.stack, SiteKind.PLAIN)
             container = replace(container, declared=spec.mounts, unsaved=unsaved_of(spec), site=site)
+            container = replace(container, unsaved_paths=spec.stack.options.unsaved_paths if spec.stack else ())
         found.append(container)
     return sorted(found, key=lambda container: (container.service.name, container.node.name, container.id))

@@ -58,10 +58,11 @@ class DatabaseFolder:
 
 
 def database_folders(container: LiveContainer, found: ContainerFiles) -> list[DatabaseFolder]:
-    """The folders of the container that hold databases, whatever its `unsaved` says."""
+    """The folders of the container that hold databases, apart from the paths that its `unsaved` lists."""
     roots = {"/", *(mount.path for mount in container.at_stake(found.mounts))}
     files = (file for file in found.databases if file.root in roots and not _is_expendable(file.path))
-    singles = [_folder_of(container, file) for file in files] or [*_server_volumes(container, found)]
+    singles = [_folder_of(container, file) for file in files if not container.may_lose(file.path)]
+    singles = singles or [*_server_volumes(container, found)]
     return [*_with_mounts(container, _merged(singles))]
 
 

@@ -1,26 +1,16 @@
-"""Names what a file that was written for Compose lacks in production: a backup, and dumps of its databases."""
+"""Names what a file that was written for Compose lacks in production: the dumps of its databases."""
 
 from skep.model.database_images import server_in
-from skep.model.errors import shortened
 from skep.model.json import list_at, object_at, value_at
 from skep.model.stack import StackContents, StackService
-from skep.model.volumes import NO_DATA
 from skep.specs.compose.dumps import database_to_advise
-from skep.specs.compose.report import QUOTED_MAX, Report
-from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.report import Report
+from skep.specs.compose.shapes import Section
 
 
 def warn_about_unsaved_data(contents: StackContents, project: Section, report: Report) -> None:
-    """Warn of the data that no backup has, and of the databases that have no dump."""
-    unsaved = [service.name for service in contents.services if _unsaved_volumes(service)]
-    if unsaved and contents.backup is None:
-        names = shortened(", ".join(unsaved), QUOTED_MAX)
-        advice = "add `backup: REPOSITORY` here, as in docs/data.md"
-        report.warn(project.at(EXTENSION), f"{advice}: the data of {names} has no backup")
-    if bound := [service.name for service in contents.services if _writes_host_data(service)]:
-        names = shortened(", ".join(bound), QUOTED_MAX)
-        advice = "for new data, write `./NAME` in place of the path, which becomes a volume"
-        report.warn(project.at(EXTENSION), f"{advice}: no backup can have the absolute paths of {names}")
+    """Warn of the databases that have no dump."""
+    unsaved = [service.name for service in contents.services if _unsaved_volumes(service) and not contents.backup_off]
     for service in contents.services:
         server = server_in(str(value_at(service.body, "TaskTemplate", "ContainerSpec", "Image")))
         if server and service.name in unsaved and not service.options.is_dumped:
@@ -32,15 +22,11 @@ def warn_about_unsaved_data(contents: StackContents, project: Section, report: R
 
 def _unsaved_volumes(service: StackService) -> set[str]:
     """The named volumes that a service writes, without those that are disposable or have a policy of their own."""
-    return _written(service, "volume").difference(service.options.disposable, dict(service.options.backups))
+    return _written(service).difference(service.options.disposable, dict(service.options.backups))
 
 
-def _writes_host_data(service: StackService) -> bool:
-    return not all(map(NO_DATA.fullmatch, _written(service, "bind")))
-
-
-def _written(service: StackService, kind: str) -> set[str]:
-    """The sources of a service's writable mounts of one type."""
+def _written(service: StackService) -> set[str]:
+    """The sources of a service's writable volumes."""
     mounts = map(object_at, list_at(service.body, "TaskTemplate", "ContainerSpec", "Mounts"))
-    written = (mount for mount in mounts if mount.get("Type") == kind and not mount.get("ReadOnly"))
+    written = (mount for mount in mounts if mount.get("Type") == "volume" and not mount.get("ReadOnly"))
     return {str(mount["Source"]) for mount in written if mount.get("Source")}

@@ -250,6 +250,7 @@ export interface DeliveryView {
   hosts: Array<string>;
   rolledBack: boolean;
   abandonedJobs: Array<string>;
+  lacksBackups: boolean;
 }
 
 export interface DeployView {
@@ -1478,6 +1479,7 @@ export interface StackBackupAges {
   files: BackupAge | null;
   unsaved: Array<string>;
   miss: string;
+  keepsAll: boolean;
 }
 
 export interface StackBackupBody {
@@ -1717,6 +1719,7 @@ export interface StackTransfer {
   frozenSeconds: number;
   isFrequent: boolean;
   cause: Cause | null;
+  unsaved: Array<string>;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";

@@ -45,6 +45,8 @@ class Comparison:
         verdict = judge(self._stacks[name].mark, self._last.get(name), deployed.reasons)
         if verdict is Verdict.DELIVERED and self._builds_again and self._last[name].abandoned_jobs:
             return Verdict.CHANGED  # the mark covers jobs that the delivery has left out
+        if verdict is Verdict.DELIVERED and name in self._named and self._last[name].lacks_backups:
+            return Verdict.UNSAVED
         return Verdict.NAMED if name in self._named and verdict in (Verdict.REPLACED, Verdict.ABANDONED) else verdict
 
     def _is_due(self, verdict: Verdict) -> bool:

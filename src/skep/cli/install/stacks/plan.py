@@ -34,6 +34,7 @@ _ACTIONS = {
     Verdict.RESTORED: "deploy again, because skep's state was restored. This replaces changes by hand since its backup",
     Verdict.MOVED: "deploy again, because of --pull",
     Verdict.PRUNABLE: "deploy again, because of --prune",
+    Verdict.UNSAVED: "deploy again, so that it gets backups",
     Verdict.NAMED: "deploy again",
 }
 

@@ -289,6 +289,7 @@ def _delivery(view: responses.DeliveryView) -> DeliveryView:
         view["replaced"],
         view["restored"],
         hosts=tuple(view["hosts"]),
+        lacks_backups=view["lacksBackups"],
         rolled_back=view["rolledBack"],
         abandoned_jobs=tuple(view["abandonedJobs"]),
     )

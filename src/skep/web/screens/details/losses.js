@@ -9,6 +9,7 @@ import { section } from "./lists.js";
 /** @import { BackupAge, StackBackupAges } from "../../core/schema.js" */
 
 const TITLE = "A dead host would lose";
+const KEEPS_ALL = "It keeps all backups, since some may precede its policy. To keep fewer, write `backup` in its file.";
 
 /**
  * The ages of all stacks' backups. Frequent backups write no events, so they are loaded on a timer.
@@ -42,14 +43,14 @@ export function stackLosses(name, stacks = []) {
 }
 
 /** @param {StackBackupAges} ages */
-function losses({ unsaved, dump, files, miss }) {
+function losses({ unsaved, dump, files, miss, keepsAll }) {
   const parts = [
     ...unsaved.map((volume) => h("b", null, `all of ${volume} (no backup)`)),
     dump && writesSince(dump, "database writes"),
     files && writesSince(files, "files"),
   ];
   const listed = parts.filter(Boolean).map((part, index) => [index > 0 && ", ", part]);
-  return miss ? [...listed, `. Last frequent backup: ${miss}`] : listed;
+  return [...listed, miss && `. Last frequent backup: ${miss}`, keepsAll && `. ${KEEPS_ALL}`];
 }
 
 /** @param {BackupAge} backup @param {string} data */
