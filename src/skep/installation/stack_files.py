@@ -3,7 +3,7 @@
 import errno
 import os
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -17,10 +17,13 @@ from skep.model.build_record import Records
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.model.remarks import Remark
+from skep.model.restic import Repository
+from skep.planner.sets.usual_policy import Surroundings, on_new_swarm
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
 from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder, recorded_builds
 from skep.specs.compose.host import FILE_BYTES_MAX
+from skep.specs.stack_service import workload_of
 from skep.system.files import open_input
 
 
@@ -32,7 +35,7 @@ class StackReader(Protocol):
 
 
 def read_stacks(
-    folder: Folder, secrets: Secrets, repositories: Collection[str] | None = None
+    folder: Folder, secrets: Secrets, repositories: Mapping[str, Repository] | None = None
 ) -> tuple[FolderStack, ...]:
     """Read all stacks without a server. Raises InvalidError with the faults of all of them.
 
@@ -42,7 +45,7 @@ def read_stacks(
 
 
 def stack_reader(
-    folder: Folder, secrets: Secrets, repositories: Collection[str] | None = None, named: Collection[str] = ()
+    folder: Folder, secrets: Secrets, repositories: Mapping[str, Repository] | None = None, named: Collection[str] = ()
 ) -> StackReader:
     """A function like `read_stacks`, whose later calls see new builds, but no other change of the files.
 
@@ -72,7 +75,7 @@ def other_stacks(folder: Folder, named: Collection[str]) -> set[str]:
 
 
 def _checked_stacks(
-    files: FolderFiles, folder: Folder, repositories: Collection[str] | None, named: Collection[str]
+    files: FolderFiles, folder: Folder, repositories: Mapping[str, Repository] | None, named: Collection[str]
 ) -> tuple[FolderStack, ...]:
     stacks, unreadable = read_folder(files, folder.marker.name)
     known = [*(stack.spec.name for stack in stacks), *unreadable]
@@ -86,20 +89,29 @@ def _checked_stacks(
         faults += (fault for stack in chosen for fault in _repository_faults(stack, repositories))
     if faults:
         raise InvalidError(list(dict.fromkeys(faults)))
+    if repositories:
+        stacks = _with_usual_backups(stacks, repositories)
     return tuple(replace(read, stack=with_hidden_code_warnings(read.stack, folder.path)) for read in stacks)
+
+
+def _with_usual_backups(stacks: Sequence[FolderStack], repositories: Mapping[str, Repository]) -> list[FolderStack]:
+    specs = [stack.spec for stack in stacks]
+    workloads = [workload_of(service, spec.name, spec.cluster) for spec in specs for service in spec.contents.services]
+    around = Surroundings(repositories, specs, workloads)
+    return [replace(stack, completed=on_new_swarm(stack.spec, around, time.time())) for stack in stacks]
 
 
 def first_install_faults(stacks: Sequence[FolderStack], *, adopt: bool) -> list[Fault]:
     """The faults for which the server would refuse these stacks, as far as the files show them."""
     from skep.controller.stacks import first_install  # noqa: PLC0415 - later installs ask the server, and need not load it
 
-    specs = [stack.spec for stack in stacks]
+    specs = [stack.as_admitted for stack in stacks]
     faults: list[Fault] = []
     for stack in stacks:
         if adopt:
             found = first_install.faults_on_any_swarm(stack.spec)
         else:
-            found = first_install.faults_on_new_swarm(stack.spec, specs)
+            found = first_install.faults_on_new_swarm(stack.as_admitted, specs)
         faults += map(stack.stack.locate, found)
     return list(dict.fromkeys(faults))
 
@@ -108,14 +120,15 @@ def first_install_remarks(stack: FolderStack, stacks: Sequence[FolderStack]) -> 
     """The remarks that the server of a new Swarm would make about one of these stacks."""
     from skep.controller.stacks import first_install  # noqa: PLC0415 - as above
 
-    return list(first_install.remarks_on_new_swarm(stack.spec, [other.spec for other in stacks], time.time()))
+    folder = [other.as_admitted for other in stacks]
+    return list(first_install.remarks_on_new_swarm(stack.as_admitted, folder, time.time()))
 
 
 def brief_remarks(stacks: Sequence[FolderStack]) -> dict[Remark, Remark]:
     """The brief form of each long remark that the first deploys of these stacks would get."""
     from skep.controller.stacks import first_install  # noqa: PLC0415 - as above
 
-    return first_install.brief_remarks([stack.spec for stack in stacks], time.time())
+    return first_install.brief_remarks([stack.as_admitted for stack in stacks], time.time())
 
 
 def _repository_faults(stack: FolderStack, repositories: Collection[str]) -> Iterator[Fault]:

@@ -310,7 +310,7 @@ class ApiLeader:
         """The stacks that must not be deployed while these repositories do not open."""
         repositories = self.settings.repositories
         networks = {name: repositories[name].network for name in repositories if name in unopened}
-        return held_back([stack.spec for stack in self.stacks], networks)
+        return held_back([stack.as_admitted for stack in self.stacks], networks)
 
     def _steps(self, client: Client) -> InstallSteps | None:
         """The short report of the deploys, if the user gets one."""

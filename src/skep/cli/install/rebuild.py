@@ -85,7 +85,7 @@ class Rebuilder:
         self.stacks = stacks
         self._console = console
         self._empty = sorted(empty)
-        self._specs = [stack.spec for stack in stacks]
+        self._specs = [stack.as_admitted for stack in stacks]
         self._workloads = [
             workload_of(service, spec.name, spec.cluster, spec.resolve_image)
             for spec in self._specs
@@ -212,7 +212,7 @@ class Rebuilder:
         """
         unopened = deliver_repositories(client, self._settings, may_create=False)
         with_data = {cover.repository for cover in self._covers}
-        policies = (stack.spec.contents.backup for stack in self.stacks if stack.stack.builds)
+        policies = (stack.as_admitted.contents.backup for stack in self.stacks if stack.stack.builds)
         used = with_data.union(policy.to for policy in policies if policy)
         first: set[str] = set()
         for name in sorted(used & unopened.keys()):

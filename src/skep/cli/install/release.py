@@ -163,7 +163,7 @@ class ApiRelease:
 
     def _require_repositories(self) -> None:
         """Raise CommandError if a stack has its backups in a repository that no install has opened."""
-        specs = [stack.spec for stack in self.chosen]
+        specs = [stack.as_admitted for stack in self.chosen]
         if not any(spec.contents.policies for spec in specs):
             return
         pending = pending_repositories(self._client, self.settings)

@@ -42,7 +42,10 @@ class RebuildBuilder:
         self._states = states
         self._hosts = hosts
         unsaved = {
-            build.image for stack in self._stacks() for build in stack.stack.builds if not stack.spec.contents.backup
+            build.image
+            for stack in self._stacks()
+            for build in stack.stack.builds
+            if not stack.as_admitted.contents.backup
         }
         return await self._plan(self._stacks(), unsaved)
 

@@ -49,12 +49,21 @@ class FolderFiles:
 
 @dataclass(frozen=True, slots=True)
 class FolderStack:
-    """A stack that is ready to send. `mark` identifies its rendered content, including its secrets."""
+    """A stack that is ready to send. `mark` identifies its rendered content, including its secrets.
+
+    completed: the spec with the backups that a new Swarm would imply, if the repositories are known. It is never sent.
+    """
 
     file: str
     stack: Stack
     spec: StackSpec
     mark: str
+    completed: StackSpec | None = None
+
+    @property
+    def as_admitted(self) -> StackSpec:
+        """The spec by which to judge its backups without a server."""
+        return self.completed or self.spec
 
 
 def read_folder(
