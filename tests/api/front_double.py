@@ -329,7 +329,7 @@ class FrontDouble:
         self.shown[key] = replace(view, generation=view.generation + 1)
         return ChangeView(str(key), "configured", view.generation + 1)
 
-    async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
+    async def scale(self, key: Key, count: int, by: Caller, accepted_losses: object = ()) -> ChangeView:
         self._ask(by)
         await self.view(key)
         return self._store(key.name, count, key.kind)

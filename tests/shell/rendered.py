@@ -36,6 +36,7 @@ from skep.planner.doctor import requests as doctor
 from skep.planner.sets import app_requests, recipes
 from skep.planner.sets.downloads import with_load
 from skep.planner.urls import connections as proxy_connections
+from skep.planner.volumes.database_logins import ACCOUNTS
 from skep.planner.volumes.live_containers import LiveContainer
 from skep.planner.volumes.rescues import rescue_steps
 from skep.planner.volumes.unsaved_databases import DatabaseFolder
@@ -157,6 +158,7 @@ def _recipes() -> Iterator[Script]:
         _, load = with_load(Download("dump", "1", 0), recipe, "image", "copy", None).load
         yield Script("download", load)
         yield Script("download", shlex.split(load)[-1].replace(r"\$", "$"))
+    yield from (Script("login", account.script) for account in ACCOUNTS)
     for database in SERVERS:
         options = ServiceOptions(database=database, verify="true")
         yield Script("recipe", recipes.command_of(AppRole.LOAD, options, ""))

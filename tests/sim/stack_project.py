@@ -80,12 +80,13 @@ class Project:
         [used] = self.swarm.services.named(service).spec["TaskTemplate"]["ContainerSpec"][f"{kind}s"]
         return used[f"{kind}Name"], used["File"]["Name"], self.swarm.objects.contents[used[f"{kind}ID"]]
 
-    async def send(self, *, adopt: bool = False, **options: Any) -> StackPlanView:
+    async def send(self, *, adopt: bool = False, losses: tuple[str, ...] = (), **options: Any) -> StackPlanView:
         """Plan and apply, and require that both report the same."""
         files, objects = request(self.spec(**options)), dict(self.swarm.objects.all)
-        [plan] = await self.core.dry_runs.plan(files, ApplyOptions(adopt=adopt))
+        flags = ApplyOptions(adopt=adopt, accepted_losses=losses)
+        [plan] = await self.core.dry_runs.plan(files, flags)
         assert self.swarm.objects.all == objects
-        [done] = await self.core.commands.apply(files, Caller("ann"), ApplyOptions(adopt=adopt))
+        [done] = await self.core.commands.apply(files, Caller("ann"), flags)
         assert plan == replace(
             PlanView(done.key, done.change, generation=plan.generation),
             changed=done.changed,

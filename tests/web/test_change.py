@@ -60,3 +60,23 @@ def test_an_unmanaged_stack_is_listed_with_its_command(page: Page, site: Site) -
     stacks.get_by_role("link").click()
     expect(page.get_by_label("Stack", exact=True)).to_have_value("<b>old; shop")
     expect(page.get_by_label("Adopt what already runs")).to_be_checked()
+
+
+def test_a_second_replica_of_a_database_needs_its_name(page: Page, site: Site) -> None:
+    data = {"Type": "volume", "Source": "shop_data", "Target": "/var/lib/postgresql/data"}
+    stack = stack_files.shop(stack_files.service("db", Mounts=[data]))
+    site.deploy(stack)
+    site.settle()
+    site.open(page, "#/service/shop_db")
+    page.get_by_role("link", name="Change…").click()
+    page.get_by_label("Replicas of db").fill("2")
+    plan, button = page.get_by_role("group", name="Plan"), page.get_by_role("button", name="Change shop")
+    expect(plan).to_contain_text("Blocked: the replicas of shop_db would write to shop_data")
+    expect(plan).not_to_contain_text("--accept-loss")
+    expect(button).to_have_attribute("aria-disabled", "true")
+    page.get_by_label("Type shop_db to accept the loss").fill("shop_db")
+    assert_usable_in_all_looks(page)
+    button.click()
+    expect(page).to_have_url(re.compile("#/stack/shop$"))
+    site.settle()
+    expect(page.get_by_role("region", name="Services")).to_contain_text("2/2")

@@ -66,6 +66,17 @@ _LISTED_MAX = 2000
 _Names = Annotated[list[str], Field(max_length=_LISTED_MAX, fail_fast=True)]
 
 
+AcceptLoss = Annotated[
+    list[Annotated[str, Field(max_length=FILE_NAME_MAX)]],
+    Field(
+        default_factory=list,
+        max_length=_LISTED_MAX,
+        fail_fast=True,
+        description="The volumes and services whose data the change may lose, from the `losses` of a plan's remarks.",
+    ),
+]
+
+
 class VolumeUseBody(Body):
     """A mount that keeps data. mount: like `db:/var/lib/mysql`. path: the `./path` that the volume stands for."""
 
@@ -92,8 +103,8 @@ class FolderBody(Body):
 
 
 class SenderBody(Body):
-    """The facts by which the risks of stacks are judged. road: a likely loss of data blocks an install, and is a
-    warning otherwise. Without a sender, a stack with a mark counts as installed. outdatedBuilds: the services whose
+    """The facts by which the risks of stacks are judged. road: a likely loss of data blocks every request but a
+    rebuild's, which is `recovery`. outdatedBuilds: the services whose
     source has changed since their build. builds: with `kept`, a job whose build was rolled back neither changes nor
     runs. `running` also refuses to change any build, and `new` releases such a job."""
 
@@ -126,12 +137,14 @@ class ApplyBody(Body):
     marks: dict[str, Mark] = Field(default_factory=dict)
     no_backup: bool = False
     sender: SenderBody | None = None
+    accept_loss: AcceptLoss
 
 
 class PlanBody(Body):
     """Files to preview. adopt, resolve, kind, registryAuth and noBackup work as in apply. cachedImages: for stacks,
     reuse the registry responses of the last five minutes' plans. newRepositories: backup policies may name these,
-    although the server's settings lack them so far."""
+    although the server's settings lack them so far. deployFollows: respond before the search for databases outside
+    volumes has ended. The deploy then waits for it, and may be blocked."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -142,6 +155,8 @@ class PlanBody(Body):
     no_backup: bool = False
     sender: SenderBody | None = None
     new_repositories: list[Annotated[str, Field(max_length=FILE_NAME_MAX)]] = Field([], max_length=FILES_MAX)
+    accept_loss: AcceptLoss
+    deploy_follows: bool = False
 
 
 class CheckBody(Body):
@@ -182,6 +197,7 @@ class ScaleBody(Body):
     """
 
     count: Count
+    accept_loss: AcceptLoss
     why: Why = ""
     if_generation: IfGeneration = None
 

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import cast
 
 from skep.cli.client import Client
+from skep.cli.errors import blocked_dry_run
 from skep.cli.output import INDENT, Table, emit, flush, plain, remark_lines, show
 from skep.cli.responses import ChangeView, ObjectPlanView, PlanView
 from skep.cli.schedule_tables import planned_run
@@ -191,3 +192,14 @@ def _change_word(change: ChangeView | PlanView) -> str:
     stack = change.get("stack")
     is_adopted = change["change"] == "created" and stack and stack["totals"]["adopted"]
     return "adopted" if is_adopted else change["change"]
+
+
+def refuse_blocks(plans: Sequence[PlanView]) -> None:
+    """Raise CommandError if the server would refuse one of the plans of a dry run."""
+    if blocked := [plan["key"] for plan in plans if _is_blocked(plan)]:
+        raise blocked_dry_run(blocked)
+
+
+def _is_blocked(plan: PlanView) -> bool:
+    remarks = [*plan["remarks"], *(plan["stack"]["remarks"] if plan["stack"] else ())]
+    return any(remark["severity"] == "blocked" for remark in remarks)

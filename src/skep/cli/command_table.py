@@ -241,6 +241,9 @@ STACK_OPTIONS = (
 DETACH = switch("detach", "-d", "--detach", help="Exit without waiting (the default). --detach=false means --wait.")
 SERVICES = argument("selected", metavar="[SERVICE…]", many=True, required=False, completes="service")
 NO_BACKUP = switch("no_backup", "--no-backup", help="Deploy without the backup that before_release asks for.")
+ACCEPT_LOSS = option(
+    "losses", "--accept-loss", metavar="NAME", many=True, help="Go on although this volume or service loses data."
+)
 DEPLOY = (
     switch(
         "with_registry_auth",
@@ -249,6 +252,7 @@ DEPLOY = (
     ),
     switch("adopt", "--adopt", help="Take over a stack that is already running."),
     NO_BACKUP,
+    ACCEPT_LOSS,
     DRY_RUN,
     NO_PROGRESS,
     DETACH,
@@ -278,11 +282,12 @@ def _resource_commands(kind: str, metavar: str, removal: str) -> tuple[Command, 
     """The commands that groups and workloads share. `removal` names the delete command."""
     name = argument("name", metavar=metavar, completes=kind)
     dissolve = [DISSOLVE] if kind == "group" else []
+    losses = [ACCEPT_LOSS] if kind == "workload" else []
     rows = (
         ("ls", "ls", (OUTPUT_WIDE,)),
         ("describe", "describe", (name, OUTPUT)),
         ("inspect", "inspect", (name, OUTPUT_SPEC)),
-        ("scale", "scale", (name, COUNT, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("scale", "scale", (name, COUNT, *losses, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
         ("retry", "retry", (name, DRY_RUN, WHY, *WAITS, OUTPUT)),
         ("history", "history", (name, OUTPUT)),
         ("pause", "pause", (name, DRY_RUN, WHY, OUTPUT)),
@@ -549,6 +554,7 @@ FOLDER_DEPLOYS = (
     switch("pull", "--pull", help="Also roll out the images whose tags have moved."),
     switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
     NO_BACKUP,
+    ACCEPT_LOSS,
     switch("verbose", "--verbose", help="Print the full plan, progress and build log on a terminal."),
 )
 FULL_REPORT = switch("verbose", "--verbose", help="Print the full report on a terminal.")
@@ -737,7 +743,7 @@ COMMANDS = (
     Command(
         "apply",
         "apply:apply",
-        [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
+        [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, ACCEPT_LOSS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     Command(
         "plan", "apply:plan", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT], failure_code=PLAN_FAILED
@@ -810,7 +816,11 @@ COMMANDS = (
         fixed={"kind": "group"},
     ),
     *_resource_commands("group", "ID", "destroy"),
-    Command("workload submit", "apply:submit", [*SUBMIT, DRY_RUN, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT]),
+    Command(
+        "workload submit",
+        "apply:submit",
+        [*SUBMIT, DRY_RUN, ADOPT, RESOLVE, ACCEPT_LOSS, IF_GENERATION, WHY, *WAITS, OUTPUT],
+    ),
     *_resource_commands("workload", "NAME", "rm"),
     *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
     Command("workload logs", "workload_logs:logs", [REPLICA, PREVIOUS, *LOG_OPTIONS]),

@@ -1,6 +1,7 @@
 """The errors that a command prints, named after what went wrong with its request."""
 
 import sys
+from collections.abc import Iterable
 
 from skep.cli.responses import Problem
 from skep.cli.wrapping import fitted
@@ -49,6 +50,11 @@ def _text(body: Problem) -> str:
     if len(faults) < 2:
         return text
     return f"{len(faults)} errors, nothing was changed:\n{text}"
+
+
+def blocked_dry_run(keys: Iterable[str]) -> CommandError:
+    """The error that ends a dry run, whose plan has shown the blocks of these objects."""
+    return CommandError(f"the change of {', '.join(keys)} would be blocked. This dry run has changed nothing")
 
 
 def unreachable(server: object, why: object) -> str:

@@ -367,7 +367,7 @@ def _yaml_character(char: str) -> str:
 
 def remark_line(remark: Remark) -> str:
     """A remark of a plan as a line, which begins with its severity, such as `Warning:`."""
-    return plain(f"{remark.severity.capitalize()}: {remark.text}")
+    return plain(f"{remark.severity.capitalize()}: {remark.full_text}")
 
 
 Remarked = (
@@ -391,7 +391,7 @@ def remarks_of(view: Remarked) -> list[Remark]:
     if "remarks" not in view:
         return [Remark.parse(note) for note in view.get("notes", ())]
     return [
-        Remark(remark["text"], Severity(remark["severity"]), remark.get("isRoutine", False))
+        Remark(remark["text"], Severity(remark["severity"]), remark["isRoutine"], consent=remark.get("consent", ""))
         for remark in cast(responses.PlanView, view)["remarks"]  # mypy does not narrow such a union by `in`
     ]
 

@@ -1166,11 +1166,16 @@ class RecoveryView(TypedDict):
     recovered: bool
 
 class Remark(TypedDict):
-    """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it."""
+    """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it.
+
+    losses: the volumes or services that a request must name in `acceptLoss`, to end this block.
+    consent: the sentence that says how to do that with a command. Of several blocks, only the last has it."""
 
     text: str
     severity: Severity
     isRoutine: bool
+    losses: list[str]
+    consent: str
 
 class Remedy(TypedDict):
     """An advised change for programs: `action` is rollback, retry, resume, start or activate.

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import cast
 
 from skep.cli.api_requests import with_reason
-from skep.cli.changes import report_changes, report_plans
+from skep.cli.changes import refuse_blocks, report_changes, report_plans
 from skep.cli.client import Answer, Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.responses import ChangeView, PlanView
@@ -211,7 +211,7 @@ def apply_files(
 ) -> None:
     """Apply the body's files. With `dry_run`, only print the plan."""
     if dry_run:
-        show_plans(client, {**body, "adopt": adopt}, form)
+        refuse_blocks(show_plans(client, {**body, "adopt": adopt}, form))
         return
     changes = post_files(
         client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation), returns=list[ChangeView]

@@ -19,11 +19,21 @@ class Severity(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it."""
+    """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it.
+
+    losses: the volumes or services that a request must name in `acceptLoss`, to end this block.
+    consent: the sentence that says how to do that with a command. Of several blocks, only the last has it.
+    """
 
     text: str
     severity: Severity = Severity.NOTE
     is_routine: bool = False
+    losses: tuple[str, ...] = ()
+    consent: str = ""
+
+    @property
+    def full_text(self) -> str:
+        return f"{self.text}. {self.consent}" if self.consent else self.text
 
     @classmethod
     def warning(cls, text: str) -> Self:
@@ -37,7 +47,7 @@ class Remark:
 
     def __str__(self) -> str:
         """The remark as an entry of `notes`."""
-        return self.text if self.severity is Severity.NOTE else WARNING(text=self.text)
+        return self.text if self.severity is Severity.NOTE else WARNING(text=self.full_text)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,7 +14,9 @@ class Road(StrEnum):
     BY_HAND = "by-hand"
     """`skep stack deploy`, `skep apply` or the web page."""
     RECOVERY = "recovery"
-    """A rebuild or a rollback."""
+    """A rebuild or a rollback. Nothing may stand in the way of these."""
+    SUBMIT = "submit"
+    """The state manager's API, which has no way to consent."""
 
 
 class SentBuilds(StrEnum):
@@ -51,6 +53,8 @@ class RiskKind(Enum):
     """The same for a database that is stopped, has never come up, or is disposable."""
     DATABASE_VERSION_UNKNOWN = auto()
     """A database gets a tag without a version, or an image whose version cannot be compared."""
+    DATABASE_LOGIN = auto()
+    """A database gets a password or an account that its server does not accept."""
     ANONYMOUS_FILES_LOST = auto()
     """A service with a named volume loses the files in an anonymous one."""
     ANONYMOUS_FILES = auto()
@@ -60,6 +64,8 @@ class RiskKind(Enum):
     """A guarded service, such as one with `unsaved: block`, loses a database that is in none of its volumes."""
     DATABASE_LOST = auto()
     """Any other service loses such a database."""
+    SECOND_WRITER = auto()
+    """Two containers would write a database's files at the same time."""
     COMPOSE_RULES = auto()
     """`x-skep.compose` is added to running services, or removed."""
     FAILED_IMAGE = auto()
@@ -74,13 +80,15 @@ class Risk:
 
     remedy: the sentences that say how to avoid that, without the last full stop.
     path: its place in the stack's file, if it has one.
-    accepted_by: the stacks whose deploys by hand accept it, if that is not just the deployed one.
+    names: the volumes or services that `--accept-loss` must name, if the risk blocks.
+    deployed_by: the stacks whose deploys take the risk, if that is not just the judged one.
     """
 
     kind: RiskKind
     text: str
     path: str = ""
-    accepted_by: tuple[str, ...] = ()
+    names: tuple[str, ...] = ()
+    deployed_by: tuple[str, ...] = ()
     remedy: str = ""
 
     @property

@@ -694,6 +694,7 @@ class Deploy:
     set_id, set_s, set_repository: the stack's set from before it, or from before the failed release that it follows.
     set_services: if that set has only dumps, the short names of their services.
     later_set_id: after a failed release, the backup with the dumps from just before this deploy.
+    login_note: a rollback's advice for a database that does not accept the restored password.
     data_note: a rollback's notice that the data was not rolled back, until a user has dealt with that.
     guarded: the domains that answered before it, or before the failed release that it follows.
     undoes_if_safe: a failure is rolled back if that can harm no data, even without `rollback_on_failure`.
@@ -722,6 +723,7 @@ class Deploy:
     set_s: float = 0.0
     set_repository: str = ""
     data_note: str = ""
+    login_note: str = ""
     guarded: tuple[str, ...] = ()
     undoes_if_safe: bool = False
     blameless: bool = False

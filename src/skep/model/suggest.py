@@ -77,7 +77,7 @@ def deploy_by_hand(
     adopt: bool = False,
     no_backup: bool = False,
 ) -> str:
-    """Deploy a stack even if it is unchanged or has risks. In an installation, only `pull` follows moved tags."""
+    """Deploy a stack even if it is unchanged. In an installation, only `pull` follows moved tags."""
     usual_file = f"{STACKS}/{stack}" if site.is_installed else "FILE"
     lookups = "always" if pull else "changed"
     return _line(

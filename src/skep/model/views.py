@@ -493,7 +493,10 @@ class NodeChangeView:
 
 @dataclass(frozen=True, slots=True)
 class DryRun:
-    """A command to preview. `count` belongs to scale, `to` to rollback, and `cascade` and `dissolve` to delete."""
+    """A command to preview.
+
+    `count` and `accepted_losses` belong to scale, `to` to rollback, and `cascade` and `dissolve` to delete.
+    """
 
     command: Literal["scale", "rollback", "retry", "pause", "resume", "delete"]
     if_generation: int | None = None
@@ -501,6 +504,7 @@ class DryRun:
     to: int | None = None
     cascade: bool = False
     dissolve: bool = False
+    accepted_losses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -546,6 +550,10 @@ class ApplyOptions:
     new_repositories: tuple[str, ...] = ()
     """A plan accepts policies for these repositories, which an install is about to add to the settings."""
     sender: Sender | None = None
+    accepted_losses: tuple[str, ...] = ()
+    """The volumes and services whose data the request may lose."""
+    is_dry_run: bool = False
+    """No deploy follows this plan, so it waits for the searches that would otherwise run during the build."""
 
     @property
     def road(self) -> Road:

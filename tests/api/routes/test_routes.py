@@ -133,7 +133,9 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
                 }
             ],
             "notes": ["waits for a node"],
-            "remarks": [{"text": "waits for a node", "severity": "note", "isRoutine": False}],
+            "remarks": [
+                {"text": "waits for a node", "severity": "note", "isRoutine": False, "losses": [], "consent": ""}
+            ],
             "changed": [],
             "fields": [],
             "effects": [effect("create", 1)],

@@ -91,11 +91,12 @@ def test_a_block_keeps_the_data_until_its_command_is_run(
     for major in (16, 17):
         server.engine.docker("tag", IMAGE, f"localhost:1/postgres:{major}")
 
-    def install(major: int, key: str) -> None:
+    def install(major: int, key: str, *losses: str) -> None:
         db = SERVER | {"image": f"localhost:1/postgres:{major}", "volumes": [f"{key}:{data}"]}
         file = {"services": {"db": db}, "volumes": {key: {}}}
         (secrets.folder.stacks_path / "shop/compose.yaml").write_text(json.dumps(file))
-        deliver_stacks(Client(server.socket), read_stacks(secrets.folder, secrets), StackOptions(timeout_s=WITHIN_S))
+        options = StackOptions(timeout_s=WITHIN_S, losses=losses)
+        deliver_stacks(Client(server.socket), read_stacks(secrets.folder, secrets), options)
 
     def shell(script: str) -> list[str]:
         return server.run("exec", "shop_db", "--", "sh", "-c", script).split()
@@ -107,10 +108,7 @@ def test_a_block_keeps_the_data_until_its_command_is_run(
         with pytest.raises(CommandError, match=f"the deploy is blocked.*{risk}") as blocked:
             install(17, key)
         assert shell(f"echo $HOSTNAME; ls {data}") == [container, "row"]
-        [command] = re.findall(r"`skep (stack deploy .*?)`", str(blocked.value))
-        accepted = Shell(server.socket).skep(*command.split())
-        assert accepted.code == 0, accepted.err
-        assert re.search(f"Warning: .*{risk}", accepted.out)
+        install(17, key, *re.findall(r"--accept-loss (\w+)", str(blocked.value)))
         [container] = shell("echo $HOSTNAME")
         install(17, key)
         assert shell(f"echo $HOSTNAME; ls {data}") == [container, *files]

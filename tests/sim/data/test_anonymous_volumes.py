@@ -125,7 +125,7 @@ async def test_a_covered_volume_is_one_problem_from_its_first_file_to_its_mount(
     assert "VolumeCovered" in await shop.problems(80)
     shop.db["volumes"].append("db-pg:/data/pg")
     shop.file["volumes"]["db-pg"] = {}
-    assert "first save them" in repr(await shop.send())
+    assert "first save them" in repr(await shop.send(losses=("shop_db",)))
     assert "VolumeCovered" not in await shop.problems(80)
     told = [event.reason for event in shop.core.event_log.since(0) if "anonymous" in event.message]
     assert told == ["NeedsYou", "Resolved"]
@@ -207,6 +207,8 @@ async def test_the_pin_of_a_rescue_leads_to_a_copy_that_skep_cannot_see(shop):
     with pytest.raises(RefusedError, match=f"`skep volume pin shop_notes-database {home}`"):
         await shop.core.lifecycle.carry_out("stop", Key.parse("workload/shop_notes"), (), ANN)
     await shop.core.volumes.pin(VolumeRequest("shop_notes-database", "ann"), home)
+    [task] = shop.swarm.services.named("shop_notes").tasks
+    shop.sim.world.probes.copies[task.container_id] = "shop_notes-database"
     notes["volumes"] = ["notes-database:/database"]
     await shop.send()
     await shop.sim.converged(100)

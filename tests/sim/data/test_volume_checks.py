@@ -234,7 +234,8 @@ async def test_scaling_a_pinned_service_warns(shop):
 async def test_the_plan_names_a_volume_that_a_service_leaves(shop):
     await shop.deploy()
     shop.file["volumes"]["data"] = {"name": "fresh"}
-    assert f"shop_db no longer mounts volume {VOLUME}, whose data stays on its node" in (await shop.deploy()).notes
+    plan = await shop.deploy(losses=(VOLUME,))
+    assert f"shop_db no longer mounts volume {VOLUME}, whose data stays on its node" in plan.notes
 
 
 @with_database

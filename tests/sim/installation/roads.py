@@ -3,7 +3,7 @@
 import asyncio
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import redirect_stdout
 from dataclasses import dataclass, replace
 from io import StringIO
@@ -16,6 +16,8 @@ import pytest
 from skep.cli import last_output, polling, wait
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks import deploys
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.installation.stack_files import folder_files
@@ -43,6 +45,10 @@ class Result:
     told: str
 
 
+def losses_in(advice: str) -> list[str]:
+    return sorted({*re.findall(r"--accept-loss ([\w.-]+)", advice)})
+
+
 class Roads:
     def __init__(self, laptop: Laptop, site: Followed) -> None:
         self.laptop = laptop
@@ -55,17 +61,18 @@ class Roads:
         for name, file in stacks.items():
             self.laptop.write(name, top=file)
 
-    def send(self, road: Road, stacks: Stacks) -> Result:
+    def send(self, road: Road, stacks: Stacks, losses: Sequence[str] = ()) -> Result:
         self.write(stacks)
         if road is Road.PUSH:
             return self.laptop.run(self._push())
         with redirect_stdout(StringIO()) as output:
             try:
                 if road is Road.INSTALL:
-                    self.laptop.install()
+                    self.laptop.steps = []
+                    deliver_stacks(self.laptop, self.laptop.read(), StackOptions(timeout_s=300, losses=losses))
                 else:
                     for name in stacks:
-                        self._deploy(f"stacks/{name}", name, "changed")
+                        self._deploy(f"stacks/{name}", name, "changed", losses)
             except CommandError as error:
                 return Result(False, f"{output.getvalue()}{error}")
         return Result(True, output.getvalue())
@@ -75,16 +82,21 @@ class Roads:
         result = self.send(Road.INSTALL if road is Road.BY_HAND else road, stacks)
         assert result.has_succeeded, result.told
 
-    def accept(self, blocked: Result) -> str:
-        """Run the command that a block has printed, and return its output."""
-        [command] = {*re.findall(r"`skep stack deploy -c (\S+) (\S+) --resolve-image (\w+) --wait`", blocked.told)}
+    def accept(self, blocked: Result, road: Road, stacks: Stacks) -> str:
+        """Follow the advice that a block has printed, and return the output."""
+        if road is not Road.PUSH:
+            result = self.send(road, stacks, losses_in(blocked.told))
+            assert result.has_succeeded, result.told
+            return result.told
+        pattern = r"`skep stack deploy -c (\S+) (\S+) --resolve-image (\w+) --wait ([^`]+)`"
+        [(*command, flags)] = {*re.findall(pattern, blocked.told)}
         with redirect_stdout(StringIO()) as output:
-            self._deploy(*command)
+            self._deploy(*command, losses_in(flags))
         return output.getvalue()
 
-    def _deploy(self, path: str, name: str, resolve: Any) -> None:
+    def _deploy(self, path: str, name: str, resolve: Any, losses: Sequence[str]) -> None:
         file = read_stack([str(self.laptop.folder.path / path)], StackFlags(name, resolve_image=resolve))
-        apply_files(self.laptop, {"files": [file]}, False, False, None, "", True, 300, "table")
+        apply_files(self.laptop, {"files": [file], "acceptLoss": losses}, False, False, None, "", True, 300, "table")
 
     async def _push(self) -> Result:
         """Push the folder, and run `skep source sync`."""

@@ -7,7 +7,7 @@ from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.model.builds import BUILD_PREFIX
 from skep.model.risks import Road
-from tests.sim.installation.roads import Result, Roads
+from tests.sim.installation.roads import Roads, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import ON_16, ON_17, PGDATA, UNREADABLE, stack, warnings
 
@@ -44,7 +44,7 @@ def test_a_build_is_judged_once_a_node_has_it(roads: Roads, road: Road) -> None:
     assert not blocked.has_succeeded
     assert UNREADABLE in blocked.told
     assert roads.site.images() == {"web": first}
-    assert warnings(roads.accept(blocked), UNREADABLE)
+    assert warnings(roads.accept(blocked, road, stack(PGDATA, second)), UNREADABLE)
     roads.start(road, stack(PGDATA, second))
 
 
@@ -57,7 +57,8 @@ def test_a_pull_of_a_moved_tag_is_blocked(roads: Roads, major: int, is_held: boo
     with pytest.raises(CommandError, match=f"cannot read the files of {major}") as blocked:
         pull(roads)
     assert roads.site.tasks() == tasks
-    assert warnings(roads.accept(Result(False, str(blocked.value))), "cannot read")
+    options = StackOptions(pull=Pull.TOO, losses=losses_in(str(blocked.value)))
+    assert deliver_stacks(roads.laptop, roads.laptop.read(), options).deployed == {"shop"}
 
 
 def test_a_pull_of_an_unknown_version_warns(roads: Roads, capsys: pytest.CaptureFixture[str]) -> None:

@@ -82,7 +82,7 @@ class Laptop(Client):
             raise self.faults.pop(request.path)
         body = b"".join(message.get("body", b"") for message in sent)
         self.responses += body
-        return Response(sent[0]["status"], {}, body)
+        return Response(sent[0]["status"], {name.decode(): text.decode() for name, text in sent[0]["headers"]}, body)
 
     def write(self, stack: str, *needs: str, top: dict[str, Any] | None = None, **services: dict[str, Any]) -> None:
         """Each service joins the default networks of the stacks in `needs`."""

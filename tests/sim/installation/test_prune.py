@@ -96,7 +96,9 @@ def test_a_prune_that_would_delete_files_is_blocked(site: Roads) -> None:
     site.write(shop())
     assert deploy(site, "shop").has_succeeded
     blocked = deploy(site, "shop", prune=True)
-    assert not blocked.has_succeeded and "anonymous volume" in blocked.told and "--wait --prune`" in blocked.told
+    assert (
+        not blocked.has_succeeded and "anonymous volume" in blocked.told and "--accept-loss shop_old`" in blocked.told
+    )
     assert "shop_old" in workloads(site)
 
 

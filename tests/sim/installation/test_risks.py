@@ -13,7 +13,7 @@ from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.model.engine import Volume
 from skep.model.risks import Road
 from tests.fakes.restic import REPOSITORY
-from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
+from tests.sim.installation.roads import WITH_FILES, Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.source.followed import BAD, BOB
 from tests.sim.stack_files import SHOP
@@ -52,7 +52,7 @@ class Edit:
 
     before: Stacks
     after: Stacks
-    outcomes: str = "blocks blocks warns"
+    outcomes: str = "blocks blocks blocks"
     risk: str = "would start empty"
 
 
@@ -74,7 +74,7 @@ MATRIX = {
     "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
     "path": Edit(stack("./a:/data", top=COMPOSE), stack("./b:/data", top=COMPOSE), risk="shop_path.a"),
     "target": Edit(DATA, stack("data:/dta"), "warns warns warns", "shop_data at /data, but only at /dta"),
-    "compose": Edit(stack(), stack(top=COMPOSE), "warns blocks warns", "adding x-skep.compose"),
+    "compose": Edit(stack(), stack(top=COMPOSE), risk="adding x-skep.compose"),
 }
 VARIANTS = {
     "folder": Edit(DATA, stack("data:/data", name="store")),
@@ -91,7 +91,7 @@ VARIANTS = {
     "copied folder": Edit(DATA, {**DATA, **stack("data:/data", name="store")}, PASSES),
     "unrelated": Edit(DATA, stack("files:/files", service="app"), "warns warns warns"),
     "backed-up unrelated": Edit(
-        stack("data:/data", top=BACKED_UP), stack("files:/files", service="app", top=BACKED_UP), "warns blocks warns"
+        stack("data:/data", top=BACKED_UP), stack("files:/files", service="app", top=BACKED_UP)
     ),
     "cache": Edit(stack("", WITH_FILES), stack(), PASSES, "loses the files"),
 }
@@ -135,12 +135,12 @@ def test_the_matrix(roads: Roads, name: str, road: Road) -> None:
         return
 
     assert edit.risk in result.told
-    assert roads.site.images()["wiki_web"] == "web:2"
+    assert road is Road.BY_HAND or roads.site.images()["wiki_web"] == "web:2"  # by hand, each stack has its own command
     assert not roads.send(road, after).has_succeeded
     assert roads.laptop.get("/v1/stacks/shop")["generation"] == 1
     assert "store_web" not in roads.site.images()
 
-    accepted = roads.accept(result)
+    accepted = roads.accept(result, road, after)
     assert len(warnings(accepted, edit.risk)) == 1, accepted
     result = roads.send(road, after)
     assert result.has_succeeded, result.told
@@ -167,7 +167,7 @@ def test_the_way_back_from_a_version_that_never_came_up_is_free(roads: Roads, hi
         roads.start(Road.INSTALL, ON_16)
     if history == "stopped":
         roads.command("stop")
-    roads.send(Road.BY_HAND, ON_17)
+    roads.send(Road.BY_HAND, ON_17, ["shop_data"])
     if history == "stopped":
         roads.command("start")
     result = roads.send(Road.INSTALL, ON_16)
@@ -242,19 +242,18 @@ def test_a_service_that_moves_to_another_stack_blocks_both(roads: Roads) -> None
     moved = {**stack(), **stack("data:/data", name="store")}
     blocked = roads.send(Road.INSTALL, moved)
     assert roads.site.tasks() == tasks
-    roads.accept(blocked)
+    roads.accept(blocked, Road.INSTALL, moved)
     assert roads.send(Road.INSTALL, moved).has_succeeded
 
 
 @pytest.mark.slow
-def test_a_blocked_pull_names_a_command_that_pulls(roads: Roads) -> None:
+def test_a_blocked_pull_passes_with_the_consent(roads: Roads) -> None:
     roads.start(Road.INSTALL, stack("data:/data", WITH_FILES))
     roads.site.build(WITH_FILES)
-    pull = partial(deliver_stacks, roads.laptop, roads.laptop.read(), StackOptions(pull=Pull.TOO))
-    with pytest.raises(CommandError, match="the deploy is blocked") as blocked:
-        pull()
-    assert warnings(roads.accept(Result(False, str(blocked.value))), "loses the files")
-    pull()
+    pull = partial(deliver_stacks, roads.laptop, roads.laptop.read())
+    with pytest.raises(CommandError, match="the deploy is blocked.*`--accept-loss shop_web`"):
+        pull(StackOptions(pull=Pull.TOO))
+    assert pull(StackOptions(pull=Pull.TOO, losses=["shop_web"])).deployed == {"shop"}
 
 
 def test_a_push_blocks_a_volume_that_may_leave_a_stack_with_errors(roads: Roads) -> None:

@@ -91,13 +91,13 @@ def test_skep_starts_no_rollback_that_deletes_a_guarded_database(roads: Roads) -
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("way", ["by hand", "ignore", "scale"])
+@pytest.mark.parametrize("way", ["consent", "ignore", "scale"])
 def test_a_user_can_give_the_database_up(roads: Roads, way: str) -> None:
     roads.start(Road.INSTALL, shop("web:1"))
     give_database(roads, "web:1")
     blocked = roads.send(Road.INSTALL, shop("web:2"))
-    if way == "by hand":
-        assert LOSS in roads.accept(blocked)
+    if way == "consent":
+        assert LOSS in roads.accept(blocked, Road.INSTALL, shop("web:2"))
     elif way == "scale":
         roads.laptop.post("/v1/workloads/shop_web/scale", {"count": 0})
         roads.laptop.run(roads.site.sleep(30))
@@ -121,11 +121,11 @@ def test_without_the_guard_a_known_database_warns(roads: Roads) -> None:
         roads.laptop.run(roads.site.sleep(60))
 
 
-def test_a_deploy_by_hand_names_a_database_that_only_its_last_search_finds(roads: Roads) -> None:
+def test_a_deploy_by_hand_is_blocked_for_a_database_that_only_its_last_search_finds(roads: Roads) -> None:
     roads.start(Road.INSTALL, shop("web:1"))
     give_database(roads, "web:1")
     result = roads.send(Road.BY_HAND, shop("web:2"))
-    assert (result.has_succeeded, result.told.count(LOSS)) == (True, 1), result.told
+    assert (result.has_succeeded, result.told.count(LOSS)) == (False, 1), result.told
 
 
 def test_a_retry_does_not_delete_a_database_that_has_appeared_since(roads: Roads) -> None:

@@ -99,8 +99,8 @@ class Followed(Shop):
     async def result(self, within_s: float = 400) -> str:
         return (await settled(self.sim, within_s)).state
 
-    async def by_hand(self, spec: StackSpec) -> None:
-        await self.core.commands.apply(request(spec), BOB)
+    async def by_hand(self, spec: StackSpec, *losses: str) -> None:
+        await self.core.commands.apply(request(spec), BOB, ApplyOptions(accepted_losses=losses))
         await self.sleep(40)
 
     async def states(self) -> dict[str, str]:

@@ -166,7 +166,7 @@ def test_only_a_user_gives_up_anonymous_data(before: StackSpec, after: StackSpec
                 tasks,
                 True,
             )
-            await site.by_hand(after)
+            await site.by_hand(after, "shop_web")
             assert await site.sync() == "synced"
 
     play(steps)

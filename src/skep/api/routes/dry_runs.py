@@ -48,7 +48,8 @@ def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
         @router.post("/{name}/scale/plan", response_model=view, operation_id=f"plan_{kind}_scale", responses=with_body)
         async def scale(name: str, body: ScaleBody) -> PlanView:
             """Preview a new count without changing anything."""
-            return await plan(name, DryRun("scale", body.if_generation, count=body.count))
+            request = DryRun("scale", body.if_generation, count=body.count, accepted_losses=tuple(body.accept_loss))
+            return await plan(name, request)
 
     def add_route(command: Literal["retry", "pause", "resume"]) -> None:
         @router.post(f"/{{name}}/{command}/plan", response_model=view, operation_id=f"plan_{kind}_{command}")

@@ -42,6 +42,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             marks=body.marks,
             no_backup=body.no_backup,
             sender=body.sender.parsed() if body.sender else None,
+            accepted_losses=tuple(body.accept_loss),
         )
         return await commands.apply(files, caller(request, body.why, body.if_generation), options)
 
@@ -56,6 +57,8 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
             new_repositories=tuple(body.new_repositories),
             no_backup=body.no_backup,
             sender=body.sender.parsed() if body.sender else None,
+            accepted_losses=tuple(body.accept_loss),
+            is_dry_run=not body.deploy_follows,
         )
         return await dry_runs.plan(await parser.read(_texts(body.files)), options)
 

@@ -82,7 +82,8 @@ def changing_router(commands: Commands, kind: Kind) -> APIRouter:
 
         @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
         async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
-            return await commands.scale(Key(kind, name), body.count, caller(request, body.why, body.if_generation))
+            by = caller(request, body.why, body.if_generation)
+            return await commands.scale(Key(kind, name), body.count, by, body.accept_loss)
 
     @router.post("/{name}/rollback", response_model=change, operation_id=f"rollback_{kind}", responses=with_body)
     async def rollback(name: str, body: RollbackBody, request: Request) -> ChangeView:

@@ -6,7 +6,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from pydantic import Field
 
-from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, Count, IfGeneration, StrictRoute, Why
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, AcceptLoss, Count, IfGeneration, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
 from skep.api.schemas import Body, list_schema, response_schema
@@ -35,6 +35,10 @@ class StackChangeBody(Body):
     why: Why = ""
     if_generation: IfGeneration = None
     cached_images: bool = False
+    accept_loss: AcceptLoss
+
+    def options(self) -> ApplyOptions:
+        return ApplyOptions(Kind.STACK, accepted_losses=tuple(self.accept_loss))
 
     def changes(self) -> list[ServiceChange]:
         return [ServiceChange(service.name, service.tag, service.count) for service in self.services]
@@ -57,7 +61,7 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
         """Deploy the stack with other tags or counts. The next deploy of its files restores their values."""
         file, generation = await changes.file(name, body.changes())
         by = caller(request, body.why, generation if body.if_generation is None else body.if_generation)
-        return (await commands.apply([file], by, ApplyOptions(Kind.STACK, is_from_store=True)))[0]
+        return (await commands.apply([file], by, replace(body.options(), is_from_store=True)))[0]
 
     @router.post(
         "/{name}/change/plan",
@@ -68,7 +72,8 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
     async def plan(name: str, body: StackChangeBody) -> PlanView:
         """Preview the change without storing anything."""
         file, generation = await changes.file(name, body.changes())
-        (planned,) = await dry_runs.plan([file], ApplyOptions(Kind.STACK, cached_images=body.cached_images))
+        options = replace(body.options(), cached_images=body.cached_images, is_dry_run=True)
+        (planned,) = await dry_runs.plan([file], options)
         return replace(planned, generation=generation, changed=(), fields=(), positions=())
 
     return router

@@ -14,7 +14,7 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from pydantic import Field
 
-from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, Mark, StrictRoute, Why
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, AcceptLoss, FileBody, IfGeneration, Mark, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
 from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
@@ -82,6 +82,10 @@ class StackPlanBody(Body):
     cached_images: bool = False
     compose: bool = False
     defaults: DefaultsName = ""
+    accept_loss: AcceptLoss
+
+    def options(self) -> ApplyOptions:
+        return ApplyOptions(Kind.STACK, self.adopt, accepted_losses=tuple(self.accept_loss))
 
 
 class StackDeployBody(StackPlanBody):
@@ -148,7 +152,7 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
         """Create or update a stack from stack files."""
         file, stack = await read(name, body)
         logins = {} if body.registry_auth is None else {name: body.registry_auth}
-        options = ApplyOptions(Kind.STACK, body.adopt, logins=logins)
+        options = replace(body.options(), logins=logins)
         with _located_errors(stack):
             (change,) = await commands.apply([file], caller(request, body.why, body.if_generation), options)
         return StackDeployResult(change, _warnings(stack, change.stack))
@@ -157,10 +161,9 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
         """Preview a deploy without changing anything."""
         file, stack = await read(name, body)
+        options = replace(body.options(), cached_images=body.cached_images, is_dry_run=True)
         with _located_errors(stack):
-            (planned,) = await dry_runs.plan(
-                [file], ApplyOptions(Kind.STACK, body.adopt, cached_images=body.cached_images)
-            )
+            (planned,) = await dry_runs.plan([file], options)
         positions = _changed_positions(stack, planned.stack) if planned.stack else ()
         return StackPlanResult(replace(planned, positions=positions), _warnings(stack, planned.stack))
 

@@ -14,6 +14,7 @@ from skep.api.schemas import response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError, UnavailableError
+from skep.model.risks import Road, Sender
 from skep.model.spec import Kind
 from skep.model.user_text import decode
 from skep.model.views import ApplyOptions, ChangeView
@@ -73,7 +74,8 @@ def submit_router(commands: Commands, parser: FileParser) -> APIRouter:
         files = await parser.read([(FILE, await _text(request))])
         if files[0].documents > 1:
             raise InvalidError([Fault("the body contains more than one workload: submit one at a time")])
-        (change,) = await commands.apply(files, caller(request), ApplyOptions(Kind.WORKLOAD, resolve=resolve))
+        options = ApplyOptions(Kind.WORKLOAD, resolve=resolve, sender=Sender(Road.SUBMIT))
+        (change,) = await commands.apply(files, caller(request), options)
         response.status_code = 201 if change.change == "created" else 200
         return change
 

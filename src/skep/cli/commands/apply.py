@@ -20,6 +20,7 @@ def apply(
     names: tuple[str, ...],
     adopt: bool,
     resolve: bool,
+    losses: tuple[str, ...],
     dry_run: bool,
     if_generation: int | None,
     why: str,
@@ -32,7 +33,7 @@ def apply(
 
     The files may contain groups and workloads in any order, or be Docker stack files. The command returns once the
     specs are stored. Add --wait to wait until everything is ready. --dry-run prints the same as `skep plan`, but
-    exits 0 even if there are changes.
+    exits 0 unless a change is blocked.
 
     \b
     Examples:
@@ -42,7 +43,8 @@ def apply(
       skep apply -f web.yaml --if-generation 4
       skep apply -f stack.yml --stack shop --adopt
     """
-    body = {"files": read_specs(names, StackFlags(**stack_flags), client=client), "resolve": resolve}
+    files = read_specs(names, StackFlags(**stack_flags), client=client)
+    body = {"files": files, "resolve": resolve, "acceptLoss": losses}
     apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
@@ -163,6 +165,7 @@ def submit(
     dry_run: bool,
     adopt: bool,
     resolve: bool,
+    losses: tuple[str, ...],
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -193,8 +196,7 @@ def submit(
     else:
         files = [{"name": COMMAND_LINE, "text": _spec(source, image, count, cluster, environment, ports)}]
     try:
-        asked = {"resolve": True} if resolve else {}
-        body = {"files": files, "kind": "workload", **asked}
+        body = {"files": files, "kind": "workload", "resolve": resolve, "acceptLoss": losses}
         apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
     except ServerRefusalError as error:
         raise CommandError(with_option_names(str(error))) from error

@@ -7,6 +7,7 @@ The readers and planners take as long to load as the logins do. So this module b
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import Any
 
 from skep.cli.install.terminal import interruptible
 from skep.cli.parameters import importing
@@ -17,7 +18,7 @@ from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Ssh
 
 
-def deploy(names: Sequence[str], **flags: bool) -> None:
+def deploy(names: Sequence[str], **flags: Any) -> None:
     """Build and deploy stacks of an installation's folder.
 
     Without a name, it takes all stacks. It shows a plan, and asks. Each service with `build:` is built, and is deployed
@@ -38,7 +39,7 @@ def deploy(names: Sequence[str], **flags: bool) -> None:
         asyncio.run(_log_in_and_deploy(names, **flags))
 
 
-async def _log_in_and_deploy(names: Sequence[str], **flags: bool) -> None:
+async def _log_in_and_deploy(names: Sequence[str], **flags: Any) -> None:
     ssh = Ssh()
     try:
         await ssh.begin_logins(_installed_managers())

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from skep import __version__
 from skep.cli.board import is_brief
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, blocked_dry_run
 from skep.cli.install.builds import builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
@@ -59,6 +59,7 @@ def install(
     at_s: float | None,
     empty: Sequence[str],
     no_backup: bool,
+    losses: Sequence[str],
     any_version: bool,
     images: RebuildImages | None,
     rollback_on_failure: bool,
@@ -105,8 +106,8 @@ def install(
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
     options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build, has_source=bool(settings.source))
-    leader = _leader(exchange, settings, terminal, allowed, program, options)
-    leader.is_short = is_short
+    options = replace(options, losses=losses, is_dry_run=dry_run)
+    leader = replace(_leader(exchange, settings, terminal, allowed, program, options), is_short=is_short)
     if allowed.restore:
         leader.rebuilder = _rebuilder(settings, leader.stacks, terminal, empty, at_s, any_version, images)
     _install(exchange, leader, terminal, program, allowed, is_dry=dry_run, verbose=verbose)
@@ -131,6 +132,8 @@ def _install(
         begin_plan(folder, ignored_parts(folder, leader.stacks), leader.handover.converted)
         with commit:
             has_changes = _run_installer(exchange.secrets, leader.settings, outside, allowed, is_dry=is_dry)
+        if is_dry and leader.blocked:
+            raise blocked_dry_run(leader.blocked)
         if has_changes and not (is_dry or allowed.restore) and exchange.secrets.armor_all():
             secrets = display_path(folder.secrets_path)
             result.append(f"Commit {secrets}/, whose files are now text, so git shows their conflicts.")

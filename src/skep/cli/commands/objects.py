@@ -2,7 +2,7 @@
 
 from skep.cli import tables
 from skep.cli.api_requests import path_of, with_query, with_reason
-from skep.cli.changes import report_changes, report_plans
+from skep.cli.changes import refuse_blocks, report_changes, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.stacks import name_unmanaged
 from skep.cli.describe import description, failure_output, fetch_advice
@@ -68,6 +68,7 @@ def scale(
     wait: bool,
     timeout_s: float,
     form: str,
+    losses: tuple[str, ...] = (),
 ) -> None:
     """Set the number of {members} in a {kind}.
 
@@ -78,9 +79,11 @@ def scale(
       skep {kind} {command} {name} 3 --wait
     """
     path = path_of(kind, name) + "/scale"
-    body = with_reason({"count": count}, why, if_generation)
+    body = with_reason({"count": count, "acceptLoss": losses}, why, if_generation)
     if dry_run:
-        report_plans([client.post(f"{path}/plan", body, returns=PlanView)], form)
+        planned = client.post(f"{path}/plan", body, returns=PlanView)
+        report_plans([planned], form)
+        refuse_blocks([planned])
     else:
         report_changes(client, [client.post(path, body, returns=ChangeView)], wait, timeout_s, form, count=True)
 

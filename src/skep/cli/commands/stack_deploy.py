@@ -45,6 +45,7 @@ def deploy(
     with_registry_auth: bool,
     adopt: bool,
     no_backup: bool,
+    losses: tuple[str, ...],
     dry_run: bool,
     quiet: bool,
     detach: bool,
@@ -70,7 +71,7 @@ def deploy(
     """
     check_detach(detach, wait)
     file = read_stack(split_commas(names), StackFlags(name, **flags), client=client)
-    body: dict[str, object] = {"files": [file], "noBackup": no_backup}
+    body: dict[str, object] = {"files": [file], "noBackup": no_backup, "acceptLoss": losses}
     if with_registry_auth:
         stack: _StackDocument = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}

@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from skep import __version__
 from skep.cli.board import is_brief
-from skep.cli.errors import CommandError
+from skep.cli.errors import CommandError, blocked_dry_run
 from skep.cli.install.builds import builds_of
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.records import RecordExchange
@@ -39,7 +40,7 @@ from skep.planner.installation.survey import Consent
 from skep.system.ssh.connections import Ssh
 
 
-async def deploy_folder(ssh: Ssh, names: Sequence[str], **flags: bool) -> None:
+async def deploy_folder(ssh: Ssh, names: Sequence[str], **flags: Any) -> None:
     """Deploy these stacks of the selected folder, or all. Starts again if the folder moves on during the wait."""
     while True:
         try:
@@ -59,6 +60,7 @@ async def _read_and_deploy(
     overwrite: bool,
     verbose: bool,
     any_commit: bool,
+    losses: Sequence[str],
     **flags: bool,
 ) -> None:
     """Deploy the folder as it is now. Scripts, builds and the API share the logins of `ssh`."""
@@ -67,6 +69,7 @@ async def _read_and_deploy(
     settings = _deployable_settings(secrets)
     skipped = other_stacks(folder, names)
     options = replace(_options(**flags), named=names, skipped=skipped, is_short=is_brief(verbose=verbose))
+    options = replace(options, losses=losses, is_dry_run=dry_run)
     if options.builds_again:
         options = replace(options, is_outdated=partial(is_outdated, secrets))
     exchange = exchange_for(secrets, settings, options, checks_commits=confirmed and not any_commit)
@@ -88,6 +91,8 @@ async def _read_and_deploy(
         begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
         with asking_to_commit(folder, records, "deploy"):
             has_changes = await deployer.run(Consent(overwrite=overwrite), is_dry=dry_run)
+        if dry_run and release.blocked:
+            raise blocked_dry_run(release.blocked)
         result.append(DRY_RUN if dry_run else _result(release, has_changes=has_changes))
 
 

@@ -45,6 +45,7 @@ class ApiLeader:
 
     Without an `exchange`, the stacks keep the builds that they were read with.
     With `is_short`, the stacks get the short plan and its steps.
+    `blocked` has the keys of the stacks that the plan has shown as blocked.
     `_told` has the lines of the stacks' plan, which a deploy does not print again.
     """
 
@@ -58,6 +59,7 @@ class ApiLeader:
     exchange: RecordExchange | None = field(default=None, kw_only=True)
     is_short: bool = field(default=False, kw_only=True)
     logins: ServerLogins = field(default_factory=ServerLogins)
+    blocked: Sequence[str] = field(default=(), init=False)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store that had no server to tell its names before the plan."""
@@ -151,6 +153,7 @@ class ApiLeader:
         stack_lines = summed_up(stacks, self.stacks, self.options) if self.is_short else stacks.lines
         self._told = [*stacks.lines, *stack_lines]
         self.options = replace(self.options, refused=stacks.refusals)
+        self.blocked = stacks.blocked
         sections = {
             "Groups": self.machines.plan_new_swarm() if is_new and not client else groups,
             "Repositories": repositories,

@@ -50,6 +50,7 @@ class ApiRelease:
     """Implements `Release`. `stacks` also has the skipped ones, because only the whole folder shows a moved volume.
 
     new_images: the builds that the command has made, for its short report.
+    blocked: the keys of the stacks that the plan has shown as blocked.
     """
 
     folder: Folder
@@ -58,6 +59,7 @@ class ApiRelease:
     options: StackOptions
     logins: ServerLogins
     new_images: set[str] = field(default_factory=set)
+    blocked: Sequence[str] = ()
     _servers: Sequence[SshTarget] = ()
     _told: Sequence[str] = ()
     _deployable: Collection[str] = ()
@@ -101,6 +103,7 @@ class ApiRelease:
         """Finish the plan of these stacks. `self.stacks` may get new builds meanwhile."""
         plan = pending.finish()
         self.options = replace(self.options, refused=plan.refusals)
+        self.blocked = plan.blocked
         self._deployable = plan.due.union(self._built(stacks)).difference(plan.refusals)
         self._told = self._begin_short_report(plan, stacks) if self.options.is_short else plan.lines
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in stacks})

@@ -49,7 +49,7 @@ class Checks:
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
         """Return the notes for each object's plan: about its data, and about the addresses of its networks."""
-        found = await asyncio.gather(*(check.notes(requests) for check in (self.risks, self.volumes, self.subnets)))
+        found = await asyncio.gather(*(check.notes(requests) for check in (self.volumes, self.subnets)))
         return {
             request.key: tuple(note for notes in found for note in notes.get(request.key, ())) for request in requests
         }

@@ -1,12 +1,12 @@
 """Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and anonymous volumes."""
 
 import asyncio
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from skep.controller.admission.database_logins import DatabaseLogins
 from skep.controller.admission.database_versions import DatabaseChange, DatabaseVersions
-from skep.controller.admission.volume_checks import READ_S, DataRequest
+from skep.controller.admission.volume_checks import READ_S
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.node_facts.mounts import RealMounts, may_have_data
@@ -16,12 +16,11 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
-from skep.model.remarks import Remark
-from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
-from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.risks import FolderVolumes, Risk, RiskKind
+from skep.model.spec import Kind, WorkloadSpec
 from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local
-from skep.planner.stacks.risks import Acceptance, judge_risks
 from skep.planner.volumes.real_mounts import file_risks
+from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
 from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
 from skep.specs.canonical import to_json
@@ -37,26 +36,26 @@ class DataRisks:
     pins: Pins
     mounts: RealMounts
     versions: DatabaseVersions
+    logins: DatabaseLogins
 
-    async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[Remark, ...]]:
-        """The risks of the requests that change a single workload, which is always done by hand."""
-        changed = defaultdict[str, list[WorkloadSpec]](list)
-        for spec in (request.workloads[0] for request in requests if request.key.kind is Kind.WORKLOAD):
-            stored = await self.catalog.get(spec.key)
-            cluster = self.observations.made_in(spec.key)
-            if stored and cluster and stored.spec != to_json(spec):
-                changed[cluster].append(spec)
-        notes = {}
-        for cluster, specs in changed.items():
-            report = await self.mounts.for_request(cluster, {spec.name for spec in specs}, wanted=may_have_data)
-            before = {spec.name: spec for spec in await self.pins.declared(cluster)}
-            for spec in specs:
-                risks = [*file_risks(report, spec, is_replaced=False)]
-                risks += await self.versions.risks(DatabaseChange(cluster, [spec]))
-                if spec.name in before:
-                    risks += await self.unmounts(cluster, before[spec.name], spec)
-                notes[spec.key] = judge_risks(spec.name, risks, Acceptance(Road.BY_HAND)).remarks
-        return notes
+    async def of_workload(self, spec: WorkloadSpec) -> list[Risk]:
+        """The risks of a request that creates, changes or scales a single workload."""
+        stored = await self.catalog.get(spec.key)
+        if stored and stored.spec == to_json(spec):
+            return []
+        cluster = self.observations.made_in(spec.key) if stored else None
+        if not cluster:
+            return [*second_writer_risks(spec, None)]
+        report = await self.mounts.for_request(cluster, {spec.name}, wanted=may_have_data)
+        before = next((old for old in await self.pins.declared(cluster) if old.name == spec.name), None)
+        logins = await self.logins.refused([spec], [before] if before else [], {})
+        return [
+            *(change.risk for change in logins),
+            *file_risks(report, spec, is_replaced=False),
+            *await self.versions.risks(DatabaseChange(cluster, [spec])),
+            *second_writer_risks(spec, before),
+            *(await self.unmounts(cluster, before, spec) if before else ()),
+        ]
 
     # --- Empty volumes
 

@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import chain
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.alarm import Alarm
@@ -16,6 +17,7 @@ from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.overview import ProblemView
 from skep.planner.volumes.live_containers import LiveContainer, is_kept, unsaved_of
 from skep.planner.volumes.real_mounts import Endangered, MountReport, UnsavedDatabases, is_problem, unsaved_problem
+from skep.planner.volumes.sharing import second_writer_problems
 from skep.ports import Clock
 
 LIST_S = 30.0
@@ -93,7 +95,8 @@ class MountWatch:
             with suppress(UnavailableError, NotReadyError):  # a Swarm that does not respond keeps its problems
                 self._found[cluster] = await self._look(cluster)
         problems = (unsaved_problem(cluster, files) for cluster, found in self._found.items() for files in found)
-        self._publish("mounts", [*{problem.id: problem for problem in problems}.values()])
+        writers = [second_writer_problems(cluster, await self._pins.workloads(cluster)) for cluster in self._found]
+        self._publish("mounts", [*{problem.id: problem for problem in chain(problems, *writers)}.values()])
         return self._clock.wall_s() + LIST_S if self._interval_s or any(self._found.values()) else math.inf
 
     async def _look(self, cluster: str) -> list[Endangered]:

@@ -4,7 +4,7 @@ A command validates the change, stores it, records an event and wakes the object
 for the reconciler to carry the change out. Where kinds of objects differ, it asks their handler in `kinds/`.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -21,7 +21,7 @@ from skep.controller.repository.revisions import begin, is_paused_by_user, stopp
 from skep.controller.repository.specs import OtherGenerationError
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.remarks import Remark, as_notes
+from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
@@ -234,10 +234,16 @@ class Commands:
         seen = self._observations.seen(document.key)
         return seen is not None and any(member.server_exit for member in seen.observed.members)
 
-    async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
-        """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
-        change = await self._writer.update(key, by, partial(self._kinds[key.kind].scaled, count=count))
-        return await self._noted(change)
+    async def scale(self, key: Key, count: int, by: Caller, accepted_losses: Collection[str] = ()) -> ChangeView:
+        """Change only the count. Raises RefusedError for a risk, a global workload, or a group with logical IDs."""
+
+        async def scaled(document: SpecDocument) -> Update:
+            update = await self._kinds[key.kind].scaled(document, count, accepted_losses)
+            if blocks := [remark.full_text for remark in update.remarks if remark.severity is Severity.BLOCKED]:
+                raise RefusedError("\n".join(f"cannot scale {key}, because {text}" for text in blocks))
+            return update
+
+        return await self._noted(await self._writer.update(key, by, scaled))
 
     async def rollback(self, key: Key, to: int | None, by: Caller) -> ChangeView:
         """Store the template of generation `to` as a new generation (W48).

@@ -117,7 +117,7 @@ class DryRuns:
         kind = self._kinds[document.key.kind]
         match request.command:
             case "scale":
-                update = await kind.scaled(document, request.count)
+                update = await kind.scaled(document, request.count, request.accepted_losses)
                 owner = document.owner
                 plan = with_notes(await self._preview.of_update(document, update.spec), {document.key: update.remarks})
                 return _noted(plan, f"the next deploy of stack {owner.stack} can reset the count") if owner else plan

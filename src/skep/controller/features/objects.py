@@ -1,8 +1,11 @@
 """Builds the kinds of objects, their backends, and the commands that change their specs."""
 
+from functools import partial
+
 from skep.controller.admission.checks import Checks
 from skep.controller.admission.conflicts import ConflictCheck
 from skep.controller.admission.data_risks import DataRisks
+from skep.controller.admission.database_logins import DatabaseLogins
 from skep.controller.admission.database_versions import DatabaseVersions
 from skep.controller.admission.preview import EffectPredictor, Preview
 from skep.controller.admission.subnet_checks import SubnetChecks
@@ -31,6 +34,7 @@ from skep.controller.kinds.workload import WorkloadKind
 from skep.controller.loop.backend import Backend
 from skep.controller.loop.late_calls import LateCalls
 from skep.controller.operations.listeners import StartingReplicas
+from skep.controller.operations.outputs import output_of_login
 from skep.controller.runs.guard import RunGuard
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.object_drivers import ObjectDrivers
@@ -121,6 +125,7 @@ class Objects:
         clusters = world.clusters
         static = world.static
         versions = DatabaseVersions(catalog, core.observations, core.pins, core.database_images)
+        logins = DatabaseLogins(core.observations, partial(output_of_login, core.replicas, core.node_engines))
         return Checks(
             catalog,
             Validator(plugins, ClusterKinds(catalog, topology, static), elsewhere),
@@ -137,7 +142,7 @@ class Objects:
                 core.node_engines.has_login,
             ),
             SubnetChecks(catalog, topology, clusters, static),
-            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts, versions),
+            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts, versions, logins),
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:

@@ -1,6 +1,6 @@
 """The interface of a kind of object. A new kind implements it, and is registered in `features/objects.py`."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -64,7 +64,7 @@ class Candidate(Protocol):
         """The faults that only registries can show."""
 
     async def risks(self) -> Judgement:
-        """The risks that depend on the road of the request. Only a stack has several roads."""
+        """The risks to data, some of which may block the request."""
 
     async def plan(self, worlds: Worlds) -> PlanView:
         """The effects of `store`."""
@@ -100,7 +100,9 @@ class KindHandler(Protocol):
     async def admit_resume(self, document: SpecDocument) -> None:
         """Raise RefusedError if the rollout that a pause has kept waiting would lose data."""
 
-    async def scaled(self, document: SpecDocument, count: int) -> Update: ...
+    async def scaled(self, document: SpecDocument, count: int, accepted_losses: Collection[str]) -> Update:
+        """The new count. A remark of the update may block it."""
+
     async def retried(self, document: SpecDocument) -> Update: ...
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update: ...
 

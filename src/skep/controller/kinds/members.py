@@ -1,6 +1,6 @@
 """The handling that groups and workloads share: both have members, which the common reconciler keeps."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -121,7 +121,7 @@ class MemberKind(KindHandler):
     def last_release(self, document: SpecDocument, record: Record) -> Revision:
         return revision_to(document, None, complete_generations(record))
 
-    async def scaled(self, document: SpecDocument, count: int) -> Update:
+    async def scaled(self, document: SpecDocument, count: int, accepted_losses: Collection[str]) -> Update:
         spec = self.with_count(spec_of(document.spec), count)
         await self._parts.checks.validate("scale", spec)
         return Update(spec)

@@ -1,7 +1,7 @@
 """The handler for stacks. The work itself is in `stacks/`."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.preview import OBSERVE_S, Worlds
@@ -195,7 +195,7 @@ class StackKind(KindHandler):
     def last_release(self, document: SpecDocument, record: Record) -> Revision:
         return rollback_target(document, None)
 
-    async def scaled(self, document: SpecDocument, count: int) -> Update:
+    async def scaled(self, document: SpecDocument, count: int, accepted_losses: Collection[str]) -> Update:
         raise _has_no_count(document.key)
 
     async def admit_resume(self, document: SpecDocument) -> None:

@@ -1,6 +1,6 @@
 """The handler for workloads, also those that a stack owns."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from skep.controller.admission.volume_checks import DataRequest
@@ -10,8 +10,10 @@ from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model import suggest
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.lookups import resolve_fault
+from skep.model.risks import Road
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.views import ApplyOptions, ChangeView
+from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import ParsedSpec
 from skep.specs.validation import COUNT_MAX
 from skep.store.documents import SpecDocument, spec_of
@@ -29,6 +31,11 @@ class _Candidate(MemberCandidate):
         record = await self.parts.observations.reconciler(Kind.WORKLOAD).look_up(_workload(self.parsed.spec))
         message = resolve_fault(record.unresolved)
         return [Fault(message, "Image", line=self.line_of("Image"))] if message else []
+
+    async def risks(self) -> Judgement:
+        spec = _workload(self.parsed.spec)
+        acceptance = Acceptance(self.options.road, self.options.accepted_losses)
+        return judge_risks(spec.name, await self.parts.checks.risks.of_workload(spec), acceptance)
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView:
         return await write(Update(self.parsed.spec, resolve=self.options.resolve))
@@ -52,7 +59,7 @@ class WorkloadKind(MemberKind):
             raise RefusedError(f"workload {workload.name} is global: it has one container on each node, and no count")
         return replace(workload, count=count)
 
-    async def scaled(self, document: SpecDocument, count: int) -> Update:
+    async def scaled(self, document: SpecDocument, count: int, accepted_losses: Collection[str]) -> Update:
         key = document.key
         checks = self._parts.checks
         if document.owner and is_taken_over(document, await self._observations.record(key)):
@@ -74,7 +81,9 @@ class WorkloadKind(MemberKind):
             raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
         elif faults := await checks.volumes.scaling_faults(spec):
             raise RefusedError("\n".join(faults))
-        return Update(spec, remarks=(await checks.notes([DataRequest(key, [spec])])).get(key, ()))
+        risks = judge_risks(key.name, await checks.risks.of_workload(spec), Acceptance(Road.BY_HAND, accepted_losses))
+        notes = (await checks.notes([DataRequest(key, [spec])])).get(key, ())
+        return Update(spec, remarks=(*risks.remarks, *notes))
 
     async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
         update = await super().rolled_back(document, to)

@@ -107,7 +107,10 @@ class StackChanges:
 
     async def plan(self, stacks: Sequence[CheckedStack], folder: FolderVolumes) -> tuple[PlanView, ...]:
         options = ApplyOptions(
-            marks={stack.name: stack.mark for stack in stacks}, cached_images=True, sender=Sender(Road.PUSH, folder)
+            marks={stack.name: stack.mark for stack in stacks},
+            cached_images=True,
+            sender=Sender(Road.PUSH, folder),
+            is_dry_run=True,
         )
         return await self.dry_runs.plan([stack.file for stack in stacks], options)
 

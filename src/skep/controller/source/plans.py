@@ -93,7 +93,7 @@ async def _first_of(changes: StackChanges, folder: FolderVolumes, request: Seque
         blocked = blocked_by(error, request)
         return SourceStackPlan(name, SyncAction.FAIL, faults=blocked.faults, remarks=as_notes(_WAITS[blocked.obstacle]))
     assert plan.stack is not None
-    blocks = tuple(remark.text for remark in plan.stack.remarks if remark.severity is Severity.BLOCKED)
+    blocks = tuple(remark.full_text for remark in plan.stack.remarks if remark.severity is Severity.BLOCKED)
     others = tuple(remark for remark in plan.stack.remarks if remark.severity is not Severity.BLOCKED)
     plan = replace(plan, stack=replace(plan.stack, remarks=others))
     action = SyncAction.FAIL if blocks else SyncAction.DEPLOY

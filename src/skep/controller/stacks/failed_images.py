@@ -45,6 +45,7 @@ def failed_image_risks(
                 RiskKind.OUTDATED_FAILED_BUILD,
                 f"the last release of {readable(image)} failed in generation {generation}, and its source has changed "
                 f"since. Run `{build}`",
+                names=(service,),
             )
         else:
             advice = f"Run `{build}` with a fixed source" if is_build(image) else "Name another image"

@@ -212,11 +212,12 @@ class StackRequests:
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
             raise RefusedError("\n".join([heading, *map(str, faults)]))
-        deploy = replace(deploy, unchecked=bool(survey.unreachable))
+        judgement, login_note = await self.risks.judge_restored_specs(survey)
+        deploy = replace(deploy, unchecked=bool(survey.unreachable), login_note=login_note)
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
         if spec.contents.backup != stack_of(target.spec).contents.backup:
             notes += (f"stack {spec.name} {KEEPS_POLICY}",)
-        remarks = (*as_notes(notes), *(await self.risks.judge_specs(survey, PLAIN)).remarks, *losses.remarks)
+        remarks = (*as_notes(notes), *judgement.remarks, *losses.remarks)
         return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: remarks}), outside)
 
     async def check_rollback(self, document: SpecDocument) -> str:

@@ -23,8 +23,10 @@ from skep.planner.releases.rollback_losses import RollbackLosses, rollback_losse
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
+from skep.planner.volumes.database_logins import LoginChange, login_note
 from skep.planner.volumes.live_containers import LiveContainer, unsaved_of
 from skep.planner.volumes.real_mounts import MountReport, file_risks, removal_risks
+from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import (
     folder_volumes,
     moves_into,
@@ -46,6 +48,8 @@ class StackRisks:
 
     async def judge(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
         """Judge all risks of an admitted stack."""
+        if options.is_dry_run:
+            await self._of_guarded(survey, options)  # `_of_containers` recalls what this search finds
         risks = [*await self._of_specs(survey, options), *await self._of_containers(survey, options)]
         return judge_risks(survey.spec.name, risks, _acceptance(survey, options))
 
@@ -80,8 +84,13 @@ class StackRisks:
         return rollback_losses(report, deployed, survey.workloads, survey.site)
 
     async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
-        """Judge the risks that need no look into containers. This suits a stack with errors, and an urgent rollback."""
+        """Judge the risks that need no look into containers. This suits a stack with errors."""
         return judge_risks(survey.spec.name, await self._of_specs(survey, options), _acceptance(survey, options))
+
+    async def judge_restored_specs(self, survey: StackSurvey) -> tuple[Judgement, str]:
+        """Like `judge_specs`, for an urgent rollback. Also returns its `login_note`."""
+        risks = await self._of_specs(survey, PLAIN)
+        return judge_risks(survey.spec.name, risks, _acceptance(survey, PLAIN)), login_note(risks)
 
     async def _of_specs(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
         live = live_images(survey.services.values())
@@ -91,11 +100,19 @@ class StackRisks:
         risks = [
             *await self._of_volumes(survey, options),
             *await self.data.versions.risks(databases),
+            *(change.risk for change in await self._refused_logins(survey)),
+            *_second_writers(survey),
             *failed_image_risks(survey.spec, survey.before, outdated, survey.site),
         ]
         if survey.rollback is None and survey.changes_rules():
             risks.append(rules_risk(survey.spec, options.road))
         return risks
+
+    async def _refused_logins(self, survey: StackSurvey) -> list[LoginChange]:
+        """The changes of first-start variables that their databases do not accept."""
+        files = (*survey.spec.contents.secrets, *survey.spec.contents.configs)
+        contents = {data.deployed_as or data.name: data.content for data in files if data.content is not None}
+        return await self.data.logins.refused(survey.workloads, [*survey.deployed(), *survey.unmanaged()], contents)
 
     async def _next_image(self, survey: StackSurvey, options: ApplyOptions, spec: WorkloadSpec) -> str:
         """The reference that the deploy would give a service, or "" if its pin stays. A rollback asks no registry."""
@@ -201,13 +218,16 @@ class StackRisks:
 
 def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:
     road = Road.RECOVERY if survey.rollback else options.road
-    return Acceptance(
-        road,
-        adopts=bool(survey.unmanaged()),
-        pulls=options.resolve,
-        skips_backup=options.no_backup,
-        prunes=road is Road.INSTALL and bool(survey.pruned()),
-    )
+    return Acceptance(road, options.accepted_losses, adopts=bool(survey.unmanaged()), pulls=options.resolve)
+
+
+def _second_writers(survey: StackSurvey) -> Iterator[Risk]:
+    """The risks of the databases that the deploy creates or changes."""
+    before = {spec.name: spec for spec in survey.deployed()}
+    changed = {*_changed_services(survey)}
+    for spec in survey.workloads:
+        if spec.name in changed or spec.name not in before:
+            yield from second_writer_risks(spec, before.get(spec.name), survey.workloads)
 
 
 def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:

@@ -9,6 +9,18 @@ Variables = Mapping[str, str]
 ALL_ACCOUNTS = "the superuser of {service} keeps its current password, and all other users get theirs from the dump"
 """The `accounts_note` of a recipe that saves all accounts."""
 
+SETTING = r"""
+skep_setting() {
+    for skep_name; do
+        eval "skep_value=\${$skep_name-} skep_file=\${${skep_name}_FILE-}"
+        [ -n "$skep_value" ] || [ -z "$skep_file" ] || skep_value=$(cat "$skep_file") || return
+        [ -z "$skep_value" ] || break
+    done
+    printf %s "$skep_value"
+}
+"""
+"""Prints the first of these variables that is set, by itself or by its `_FILE`, as the official images read them."""
+
 DATABASES_AS_ARGUMENTS = "set -f; IFS='\n'; set -- $databases; unset IFS; set +f"
 """Makes each line of `$databases` an argument of the script.
 

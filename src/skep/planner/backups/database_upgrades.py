@@ -108,6 +108,7 @@ def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec, image: 
         f"{new.name} would start empty or not at all, because {_title(reader)} cannot read the files of "
         f"{_version_text(writer.name)} in volume {volume}",
         _image_path(new),
+        names=(volume,),
         remedy="Take a dump and stop the service before this deploy, and restore that dump before you start it again",
     )
 

@@ -15,6 +15,7 @@ import re
 from collections.abc import Callable, Sequence
 
 from skep.model.app_jobs import AppRole
+from skep.model.database_servers.record import SETTING
 from skep.model.databases import KNOWN_RECIPES, SERVERS, Contents, Database, server_of
 from skep.model.logs import LogLine
 from skep.model.restic import Done
@@ -22,18 +23,6 @@ from skep.model.stack import ServiceOptions
 
 READY_S = 300
 """How long a dump waits for a server that is still starting. Without a health check, Swarm cannot tell."""
-
-_SETTING = r"""
-skep_setting() {
-    for skep_name; do
-        eval "skep_value=\${$skep_name-} skep_file=\${${skep_name}_FILE-}"
-        [ -n "$skep_value" ] || [ -z "$skep_file" ] || skep_value=$(cat "$skep_file") || return
-        [ -z "$skep_value" ] || break
-    done
-    printf %s "$skep_value"
-}
-"""
-"""Prints the first of these variables that is set, by itself or by its `_FILE`, as the official images read them."""
 
 _FUNCTIONS = rf"""
 exec 7>&1
@@ -92,7 +81,7 @@ _REPORT = re.compile(r"report(?: (\d+) (\d+) (\d+)((?: (?:[0-9a-fA-F]{2})+)*))?"
 def command_of(role: AppRole, options: ServiceOptions, recipe: str) -> str:
     """The shell command of a job, or "" if it has none. `recipe` is that of the dump which it writes or reads."""
     if role is AppRole.VERIFY and options.database and options.verify:
-        return f"{_SETTING}{SERVERS[options.database].connect}{options.verify}"
+        return f"{SETTING}{SERVERS[options.database].connect}{options.verify}"
     if not is_own(role, options, recipe):
         return options.commands.get(role.title(), "")
     server = SERVERS[server_of(recipe) or options.database]
@@ -100,7 +89,7 @@ def command_of(role: AppRole, options: ServiceOptions, recipe: str) -> str:
     if recipe:
         script = KNOWN_RECIPES[recipe].dump if role is AppRole.DUMP else KNOWN_RECIPES[recipe].load
     is_ready = f"is_ready() {{ {server.is_ready}; }}\n"
-    return "".join((_SETTING, server.connect, is_ready, _FUNCTIONS, server.functions, "await_server\n", script))
+    return "".join((SETTING, server.connect, is_ready, _FUNCTIONS, server.functions, "await_server\n", script))
 
 
 def is_own(role: AppRole, options: ServiceOptions, recipe: str) -> bool:
@@ -113,7 +102,7 @@ def is_own(role: AppRole, options: ServiceOptions, recipe: str) -> bool:
 def health_test(database: Database) -> list[str]:
     """The words of a health check for a copy of this server."""
     server = SERVERS[database]
-    return ["sh", "-c", f"SKEP_HOST=127.0.0.1\n{_SETTING}{server.connect}{server.is_ready}"]
+    return ["sh", "-c", f"SKEP_HOST=127.0.0.1\n{SETTING}{server.connect}{server.is_ready}"]
 
 
 def load_refusal(recipe: str, database: Database) -> str:

@@ -15,8 +15,9 @@ from skep.model.risks import RiskKind, Road
 from skep.model.source import SourceRecord, SyncState
 from skep.model.volumes import VolumeSwap
 from skep.planner.source.progress import Blocked, Obstacle, StackStates, Syncs, is_refused, moved
-from skep.planner.stacks.risks import Acceptance, severity_of
+from skep.planner.stacks.risks import SEVERITIES, Acceptance
 from skep.planner.volumes.swaps import (
+    dropped_volumes,
     keeping_advice,
     removal_advice,
     successors,
@@ -27,7 +28,7 @@ from skep.planner.volumes.swaps import (
 
 def blocking_swap(swaps: Mapping[RiskKind, VolumeSwap]) -> VolumeSwap:
     """The swaps that block a push, as one."""
-    blocking = [swap for kind, swap in swaps.items() if severity_of(kind, Road.PUSH) is Severity.BLOCKED]
+    blocking = [swap for kind, swap in swaps.items() if SEVERITIES[kind] is Severity.BLOCKED]
     dropped = tuple(use for swap in blocking for use in swap.dropped)
     return VolumeSwap(dropped, tuple(use for swap in blocking for use in swap.added))
 
@@ -66,7 +67,7 @@ def swap_advice(swap: VolumeSwap) -> str:
     sentences = [f"{keeping_advice(swap)}, and push"]
     if others := {old.stack for new, old in successors(swap).items() if old.stack != new.stack}:
         sentences.append(removal_advice(others))
-    sentences.append(Acceptance(Road.PUSH).advice(sorted({use.stack for use in swap.added})))
+    sentences.append(Acceptance(Road.PUSH).advice(sorted({use.stack for use in swap.added}), dropped_volumes(swap)))
     return ". ".join(sentences) + "."
 
 

@@ -3,6 +3,7 @@
 A rollback restores no data. If the release has migrated that, no retry helps, and a backup only saves the mismatch.
 There are two *ways out*: the old data for the old version, or the newer version for the current data.
 The same holds for a failed release whose migration has run, and whose old containers were never replaced.
+If the rollback has restored a database's old password, that is the likely cause, and the data is not blamed.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -43,6 +44,8 @@ def ways_out(stack: str, history: Sequence[Revision], *, keeps_old_containers: b
     has_failed = deploy.failed and not deploy.succeeded
     if not deploy.restores:
         return _sentences(stack, deploy, 0) if has_failed and keeps_old_containers else ()
+    if deploy.login_note:
+        return (deploy.login_note,)
     if not (has_failed or (deploy.succeeded and deploy.data_note)):
         return ()
     undone = {one.generation: one.deploy for one in history if one.deploy and one.generation > deploy.restores}

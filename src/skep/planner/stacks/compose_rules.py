@@ -28,5 +28,6 @@ def rules_risk(stack: StackSpec, road: Road) -> Risk:
         RiskKind.COMPOSE_RULES,
         f"{change} x-skep.compose can change passwords, commands and ports of the running services, "
         "and a database keeps its old password",
+        names=(stack.name,),
         remedy=f"Check each changed value{plan}",
     )

@@ -1,14 +1,15 @@
-"""The one table that says whether a risk blocks a deploy, is a warning, or is a note.
+"""The one table that says whether a risk blocks a change, is a warning, or is a note.
 
-The answer depends on the *road*, the way in which the deploy reaches the server. For example, a deploy gives PostgreSQL
-18 the files of version 17. Nobody may be reading the warnings of a push, or of an install with `--yes`, so such a
-likely loss of data blocks pushes and installs. `skep stack deploy` only warns, and is thus the way to accept the risk.
+A change that would probably lose data is blocked on every road. For example, a deploy gives PostgreSQL 18 the files of
+version 17. The only consent is `--accept-loss` with the name of the volume or service. A rebuild, a rollback and the
+state manager's API are never blocked, and get a warning instead.
 
-Nothing stores that consent. A risk is a difference from the deployed stack, so the next push no longer has it.
+Nothing stores that consent. A risk is a difference from the deployed stack, so the next deploy no longer has it.
 """
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+import shlex
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from skep.model import suggest
 from skep.model.errors import Fault
@@ -16,89 +17,87 @@ from skep.model.remarks import Remark, Severity
 from skep.model.risks import Risk, RiskKind, Road
 from skep.model.suggest import SiteKind
 
-_BLOCK = Severity.BLOCKED
-_WARN = Severity.WARNING
-_NOTE = Severity.NOTE
-
-_COLUMNS = (Road.INSTALL, Road.PUSH, Road.BY_HAND, Road.RECOVERY)
-_TABLE: Mapping[RiskKind, tuple[Severity, Severity, Severity, Severity]] = {
-    RiskKind.VOLUME_REPLACED:           (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.VOLUME_MAYBE_MOVED:        (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.BACKED_UP_VOLUME_DROPPED:  (_WARN,  _BLOCK, _WARN, _WARN),
-    RiskKind.VOLUME_UNUSED:             (_WARN,  _WARN,  _WARN, _WARN),
-    RiskKind.PATH_CHANGED:              (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.MOUNT_LOST:                (_WARN,  _WARN,  _WARN, _WARN),
-    RiskKind.DATABASE_VERSION:          (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.IDLE_DATABASE_VERSION:     (_WARN,  _WARN,  _WARN, _WARN),
-    RiskKind.DATABASE_VERSION_UNKNOWN:  (_WARN,  _WARN,  _WARN, _NOTE),
-    RiskKind.ANONYMOUS_FILES_LOST:      (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.ANONYMOUS_FILES:           (_NOTE,  _NOTE,  _NOTE, _NOTE),
-    RiskKind.ANONYMOUS_FILES_UNCHECKED: (_WARN,  _WARN,  _NOTE, _NOTE),
-    RiskKind.GUARDED_DATABASE_LOST:     (_BLOCK, _BLOCK, _WARN, _WARN),
-    RiskKind.DATABASE_LOST:             (_WARN,  _WARN,  _WARN, _WARN),
-    RiskKind.COMPOSE_RULES:             (_WARN,  _BLOCK, _WARN, _WARN),
-    RiskKind.FAILED_IMAGE:              (_WARN,  _WARN,  _WARN, _WARN),
-    RiskKind.OUTDATED_FAILED_BUILD:     (_BLOCK, _BLOCK, _WARN, _WARN),
+SEVERITIES: Mapping[RiskKind, Severity] = {
+    RiskKind.VOLUME_REPLACED:           Severity.BLOCKED,
+    RiskKind.VOLUME_MAYBE_MOVED:        Severity.BLOCKED,
+    RiskKind.BACKED_UP_VOLUME_DROPPED:  Severity.BLOCKED,
+    RiskKind.VOLUME_UNUSED:             Severity.WARNING,
+    RiskKind.PATH_CHANGED:              Severity.BLOCKED,
+    RiskKind.MOUNT_LOST:                Severity.WARNING,
+    RiskKind.DATABASE_VERSION:          Severity.BLOCKED,
+    RiskKind.IDLE_DATABASE_VERSION:     Severity.WARNING,
+    RiskKind.DATABASE_VERSION_UNKNOWN:  Severity.WARNING,
+    RiskKind.DATABASE_LOGIN:            Severity.BLOCKED,
+    RiskKind.ANONYMOUS_FILES_LOST:      Severity.BLOCKED,
+    RiskKind.ANONYMOUS_FILES:           Severity.NOTE,
+    RiskKind.ANONYMOUS_FILES_UNCHECKED: Severity.WARNING,
+    RiskKind.GUARDED_DATABASE_LOST:     Severity.BLOCKED,
+    RiskKind.DATABASE_LOST:             Severity.WARNING,
+    RiskKind.SECOND_WRITER:             Severity.BLOCKED,
+    RiskKind.COMPOSE_RULES:             Severity.BLOCKED,
+    RiskKind.FAILED_IMAGE:              Severity.WARNING,
+    RiskKind.OUTDATED_FAILED_BUILD:     Severity.BLOCKED,
 }  # fmt: skip
-
-
-def severity_of(kind: RiskKind, road: Road) -> Severity:
-    """Look a risk up in the table."""
-    return _TABLE[kind][_COLUMNS.index(road)]
 
 
 @dataclass(frozen=True, slots=True)
 class Acceptance:
-    """The deploy by hand that does what an install or a push was asked to do."""
+    """The losses that a request has `accepted`, and the facts for the command that would accept others.
+
+    adopts, pulls: the deploy by hand that stands in for a push needs these flags.
+    """
 
     road: Road
+    accepted: Collection[str] = ()
     adopts: bool = False
     pulls: bool = False
-    skips_backup: bool = False
-    prunes: bool = False
 
-    def advice(self, stacks: Iterable[str], *, deletes_data: bool = False) -> str:
-        """The sentence with the commands for these stacks, without its full stop.
+    def severity_of(self, risk: Risk) -> Severity:
+        severity = SEVERITIES[risk.kind]
+        is_accepted = bool(risk.names) and {*risk.names} <= {*self.accepted}
+        passes = is_accepted or self.road in (Road.RECOVERY, Road.SUBMIT)
+        return Severity.WARNING if severity is Severity.BLOCKED and passes else severity
+
+    def advice(self, stacks: Iterable[str], names: Iterable[str], *, deletes_data: bool = False) -> str:
+        """The sentence that says how to accept the loss of these names, without its full stop.
 
         A user who has just added a volume for a database does mean that change, so a deletion must be named.
         """
-        commands = " and ".join(f"`{self._command(stack)}`" for stack in stacks)
-        sync = " in a checkout of this commit, and then `skep source sync`" if self.road is Road.PUSH else ""
-        condition = "To delete the data and deploy anyway" if deletes_data else "If the change is meant"
-        return f"{condition}, run {commands}{sync}"
+        flags = " ".join(f"--accept-loss {shlex.quote(name)}" for name in names if name not in self.accepted)
+        condition = "To delete the data and go on" if deletes_data else "To accept the loss"
+        if self.road is not Road.PUSH:
+            return f"{condition}, repeat the command with `{flags}`"
+        commands = " and ".join(f"`{self._by_hand(stack)} {flags}`" for stack in stacks)
+        return f"{condition}, run {commands} in a checkout of this commit, and then `skep source sync`"
 
-    def _command(self, stack: str) -> str:
-        return suggest.deploy_by_hand(
-            SiteKind.FOLDER,
-            stack,
-            pull=self.pulls,
-            wait=True,
-            prune=self.prunes,
-            adopt=self.adopts,
-            no_backup=self.skips_backup,
-        )
+    def _by_hand(self, stack: str) -> str:
+        return suggest.deploy_by_hand(SiteKind.GIT, stack, pull=self.pulls, wait=True, adopt=self.adopts)
 
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The risks of a deploy on its road. A plan shows the `remarks`, and an apply is refused with the `blocks`."""
+    """The risks of a change. A plan shows the `remarks`, and an apply is refused with the `blocks`."""
 
     remarks: tuple[Remark, ...] = ()
     blocks: tuple[Fault, ...] = ()
 
 
-def judge_risks(stack: str, risks: Iterable[Risk], acceptance: Acceptance) -> Judgement:
-    """Give each risk its severity on the road of the `acceptance`. A block also says how to accept it."""
-    remarks = []
-    blocks = []
-    for risk in dict.fromkeys(risks):
-        severity = severity_of(risk.kind, acceptance.road)
-        text = _worded(risk, severity)
-        if severity is Severity.BLOCKED:
-            text = f"{text}. {acceptance.advice(risk.accepted_by or [stack], deletes_data=risk.deletes_data)}"
-            blocks.append(Fault(f"the deploy is blocked, because {text}", risk.path))
-        remarks.append(Remark(text, severity))
-    return Judgement(tuple(remarks), tuple(blocks))
+def judge_risks(subject: str, risks: Iterable[Risk], acceptance: Acceptance) -> Judgement:
+    """Give each risk of a stack or workload its severity. The last block says how to accept all of them."""
+    severities = {risk: acceptance.severity_of(risk) for risk in risks}
+    blocking = [risk for risk, severity in severities.items() if severity is Severity.BLOCKED]
+    remarks = {risk: Remark(_worded(risk, severity), severity) for risk, severity in severities.items()}
+    for risk in blocking:
+        consent = _consent(subject, blocking, acceptance) if risk is blocking[-1] else ""
+        remarks[risk] = replace(remarks[risk], losses=risk.names, consent=consent)
+    blocks = (Fault(f"the deploy is blocked, because {remarks[risk].full_text}", risk.path) for risk in blocking)
+    return Judgement(tuple(remarks.values()), tuple(blocks))
+
+
+def _consent(subject: str, blocking: Sequence[Risk], acceptance: Acceptance) -> str:
+    stacks = dict.fromkeys(stack for risk in blocking for stack in risk.deployed_by or [subject])
+    names = dict.fromkeys(name for risk in blocking for name in risk.names)
+    return acceptance.advice(stacks, names, deletes_data=any(risk.deletes_data for risk in blocking))
 
 
 def _worded(risk: Risk, severity: Severity) -> str:

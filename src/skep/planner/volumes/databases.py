@@ -2,7 +2,7 @@
 
 from skep.model.database_images import server_in
 from skep.model.databases import is_within
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import Mount, WorkloadSpec
 
 _DATA_FOLDERS = ("/var/lib/postgresql", "/var/lib/mysql", "/bitnami/postgresql", "/bitnami/mariadb", "/bitnami/mysql")
 """The folders that hold a server's data in any image."""
@@ -19,15 +19,20 @@ def database_volumes(spec: WorkloadSpec) -> set[str]:
 
 
 def server_volumes(spec: WorkloadSpec) -> set[str]:
-    """The volumes that a workload mounts at the data folder of a known database server.
+    """The named volumes among the `server_mounts`."""
+    return {mount.source for mount in server_mounts(spec) if mount.type == "volume"}
+
+
+def server_mounts(spec: WorkloadSpec) -> list[Mount]:
+    """The volumes and host folders that a workload writes at the data folder of a known database server.
 
     The image alone does not tell, because it also serves as a client, as in a job that runs `pg_dump`.
     """
     folders = [*_DATA_FOLDERS, *(value for name, value in spec.env if name == "PGDATA" and value)]
     if server_in(spec.image) == "mongo":
         folders.append(_MONGO_FOLDER)
-    written = (mount for mount in spec.mounts if mount.type == "volume" and mount.source and not mount.read_only)
-    return {mount.source for mount in written if any(_overlap(mount.target, folder) for folder in folders)}
+    written = (mount for mount in spec.mounts if mount.source and not mount.read_only)
+    return [mount for mount in written if any(_overlap(mount.target, folder) for folder in folders)]
 
 
 def possible_database_volumes(spec: WorkloadSpec) -> set[str]:

@@ -61,17 +61,20 @@ def _described_files(contents: StackContents) -> Iterator[str]:
 class PathChange:
     """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it.
 
+    service, workload: its names in the file and on the cluster.
     volume: the source of the old mount, if there was one.
     """
 
     service: str
+    workload: str
     effect: str
     remedy: str
     volume: str = ""
 
     @property
     def risk(self) -> Risk:
-        return Risk(RiskKind.PATH_CHANGED, self.effect, f"services.{self.service}.volumes", remedy=self.remedy)
+        name = self.volume if self.volume and not self.volume.startswith("/") else self.workload
+        return Risk(RiskKind.PATH_CHANGED, self.effect, f"services.{self.service}.volumes", (name,), remedy=self.remedy)
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
@@ -151,7 +154,7 @@ def _of_files(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[PathChange]:
 
 def _change(spec: WorkloadSpec, effect: str, remedy: str, volume: str = "") -> PathChange:
     assert spec.stack is not None
-    return PathChange(spec.stack.service, effect, remedy, volume)
+    return PathChange(spec.stack.service, spec.name, effect, remedy, volume)
 
 
 def _mount_at(spec: WorkloadSpec, target: str) -> Mount | None:

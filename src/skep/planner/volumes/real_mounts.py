@@ -282,8 +282,8 @@ def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) ->
         elif isinstance(files, UnsavedDatabases):
             yield from _database_risks(files, spec, is_replaced=is_replaced)
         elif not is_disposable(spec.mounts, files.path):
-            is_lost = is_replaced and files.is_guarded
-            yield Risk(RiskKind.ANONYMOUS_FILES_LOST if is_lost else RiskKind.ANONYMOUS_FILES, files.note)
+            kind = RiskKind.ANONYMOUS_FILES_LOST if is_replaced and files.is_guarded else RiskKind.ANONYMOUS_FILES
+            yield Risk(kind, files.note, names=(spec.name,))
     yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)
 
 
@@ -292,9 +292,9 @@ def _database_risks(found: UnsavedDatabases, spec: WorkloadSpec, *, is_replaced:
     if all(is_disposable(spec.mounts, folder.target) for folder in found.folders):
         return
     if is_replaced and found.has_guarded_volume:
-        yield Risk(RiskKind.ANONYMOUS_FILES_LOST, found.note)
+        yield Risk(RiskKind.ANONYMOUS_FILES_LOST, found.note, names=(spec.name,))
     elif is_replaced and unsaved_of(spec) == "block":
-        yield Risk(RiskKind.GUARDED_DATABASE_LOST, found.note)
+        yield Risk(RiskKind.GUARDED_DATABASE_LOST, found.note, names=(spec.name,))
     elif unsaved_of(spec) != "ignore":
         yield Risk(RiskKind.DATABASE_LOST, found.note if is_replaced or not spec.stack else found.cause)
 
@@ -306,9 +306,10 @@ def removal_risks(report: MountReport, service: str) -> Iterator[Risk]:
         loss = f"removing {service} deletes {files.subject}"
         if isinstance(files, UnsavedDatabases):
             kind = RiskKind.GUARDED_DATABASE_LOST if files.is_guarded else RiskKind.DATABASE_LOST
-            yield Risk(kind, f"{loss}. To keep the data, put the service back into the file, and {files.remedy}")
+            remedy = f"To keep the data, put the service back into the file, and {files.remedy}"
+            yield Risk(kind, f"{loss}. {remedy}", names=(service,))
         elif files.is_guarded:
-            yield Risk(RiskKind.ANONYMOUS_FILES_LOST, f"{loss}: {files.remedy}")
+            yield Risk(RiskKind.ANONYMOUS_FILES_LOST, f"{loss}: {files.remedy}", names=(service,))
         else:
             yield Risk(RiskKind.ANONYMOUS_FILES, loss)
     yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)

@@ -161,7 +161,7 @@ def swapped_stacks(swap: VolumeSwap) -> set[str]:
 def swap_cause(swap: VolumeSwap) -> str:
     """Say what the swap would do."""
     added = listing([use.volume for use in swap.added])
-    dropped = listing([*dict.fromkeys(use.volume for use in swap.dropped)])
+    dropped = listing([*dropped_volumes(swap)])
     return f"{added} would start empty, and the data in {dropped} would no longer be used"
 
 
@@ -195,7 +195,13 @@ def swap_risk(kind: RiskKind, swap: VolumeSwap, lacking: Collection[str]) -> Ris
     remedy = f"{keeping_advice(swap)}, unless an empty start is meant"
     if renamed := {use.stack for use in swap.dropped if use.stack in lacking}:
         remedy += f". {removal_advice(renamed)}"
-    return Risk(kind, swap_cause(swap), remedy=remedy, accepted_by=tuple(sorted({use.stack for use in swap.added})))
+    stacks = tuple(sorted({use.stack for use in swap.added}))
+    return Risk(kind, swap_cause(swap), names=dropped_volumes(swap), deployed_by=stacks, remedy=remedy)
+
+
+def dropped_volumes(swap: VolumeSwap) -> tuple[str, ...]:
+    """The names of the volumes whose data the swap leaves behind."""
+    return tuple(dict.fromkeys(use.volume for use in swap.dropped))
 
 
 def possible_move_risk(swap: VolumeSwap) -> Risk:
@@ -206,5 +212,6 @@ def possible_move_risk(swap: VolumeSwap) -> Risk:
     return Risk(
         RiskKind.VOLUME_MAYBE_MOVED,
         f"{added} would start empty, and may be meant to have the data in {dropped}",
+        names=dropped_volumes(swap),
         remedy=f"Fix the errors in {folders}, so that skep can see whether that data stays in use",
     )

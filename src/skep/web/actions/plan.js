@@ -16,7 +16,14 @@ import { duration, timestamp } from "../core/time.js";
  * @property {Record<string, string>} [facts] Values that do not change. Empty ones are left out.
  */
 /** @typedef {Record<string, Record<string, number>>} Totals By noun and verb: `{replica: {create: 2}}`. */
-/** @typedef {{items: PlanItem[], cautions: string[], notes: string[], totals: Totals}} Plan */
+/**
+ * @typedef {object} Plan
+ * @property {PlanItem[]} items
+ * @property {string[]} cautions
+ * @property {string[]} notes
+ * @property {Totals} totals
+ * @property {string[]} [losses] The volumes and services that would lose data. The user must type their names.
+ */
 
 const COUNTED_EFFECTS = ["create", "replace", "remove"];
 const NAMES_MAX = 10;
@@ -40,10 +47,11 @@ export function objectPlan(views) {
   for (const view of views) {
     if (view.stack) addStack(plan, view, view.stack);
     else addObject(plan, view);
-    for (const { text, severity } of [...(view.stack?.remarks ?? []), ...view.remarks]) {
+    for (const { text, severity, losses } of [...(view.stack?.remarks ?? []), ...view.remarks]) {
       const line = views.length > 1 ? `For ${view.key}: ${text}` : text;
       if (severity === "note") plan.notes.push(line);
-      else plan.cautions.push(`Warning: ${line}`);
+      else plan.cautions.push(`${severity === "blocked" ? "Blocked" : "Warning"}: ${line}`);
+      if (losses.length) plan.losses = [...new Set([...(plan.losses ?? []), ...losses])];
     }
   }
   return plan;

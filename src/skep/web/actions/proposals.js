@@ -34,7 +34,10 @@ export async function propose(action, target, { count, command, to, run = "" }) 
     hasChanges: view.change !== "unchanged",
     nameToType: replacesMachines(view) ? target.name : "",
     dependsOnCluster: target.kind === "stack",
-    run: (why) => (body ? send("POST", path, { ...confirmed, why }) : send("POST", `${path}?${queryOf(view, why)}`)),
+    run(why, acceptLoss) {
+      if (!body) return send("POST", `${path}?${queryOf(view, why)}`);
+      return send("POST", path, { ...confirmed, why, ...(action === "scale" ? { acceptLoss } : {}) });
+    },
   };
 }
 

@@ -16,7 +16,7 @@ import { mayChange } from "./target.js";
  * @property {string} [nameToType] A name that the user must type first.
  * @property {string} [consent] The label of a checkbox that the user must select first.
  * @property {boolean} [dependsOnCluster] The plan can change without a new generation, so it is checked again.
- * @property {(why: string) => Promise<unknown>} run
+ * @property {(why: string, acceptLoss: string[]) => Promise<unknown>} run Gets the `losses` of its plan.
  */
 /**
  * @template {Proposal} P
@@ -46,7 +46,8 @@ export class Review {
   #consentRow = h("label", { class: "plan-option" }, this.#consent, this.#consentText);
   #name = h("input", { autocomplete: "off", autocapitalize: "off", spellcheck: "false" });
   #nameText = h("strong", null);
-  #nameRow = h("label", { class: "plan-name" }, "Type ", this.#nameText, " to confirm", this.#name);
+  #namePurpose = h("span", null);
+  #nameRow = h("label", { class: "plan-name" }, "Type ", this.#nameText, this.#namePurpose, this.#name);
   #why = h("input", { "aria-label": "Reason", placeholder: "Reason (optional)", maxlength: "1000" });
   #button = h("button", { type: "submit" });
 
@@ -86,7 +87,7 @@ export class Review {
 
   /** Focuses the next control that the user needs. */
   focus() {
-    (this.#proposal?.consent ? this.#consent : this.#proposal?.nameToType ? this.#name : this.#button).focus();
+    (this.#proposal?.consent ? this.#consent : this.#nameToType ? this.#name : this.#button).focus();
   }
 
   /** @param {number} delayMs */
@@ -107,15 +108,21 @@ export class Review {
     if (document.activeElement === this.#button) this.focus();
   }
 
+  /** A loss of data needs the name of each volume or service, which also confirms the rest of the plan. */
+  get #nameToType() {
+    return this.#proposal?.plan.losses?.join(" ") ?? this.#proposal?.nameToType ?? "";
+  }
+
   get #isReady() {
     const proposal = this.#proposal;
     if (!proposal?.hasChanges || this.#isPlanning || this.#isRunning || !mayChange()) return false;
-    const isNamed = !proposal.nameToType || this.#name.value.trim() === proposal.nameToType;
+    const isNamed = !this.#nameToType || this.#name.value.trim() === this.#nameToType;
     return isNamed && (!proposal.consent || this.#consent.checked);
   }
 
   #draw() {
-    const { plan, label = this.#options.label, consent = "", nameToType = "" } = this.#proposal ?? {};
+    const { plan, label = this.#options.label, consent = "" } = this.#proposal ?? {};
+    const nameToType = this.#nameToType;
     const alert = this.#failure || (store.online ? "" : "The server is unreachable. This plan may be out of date.");
     patch(this.#alert, alert && caution(alert));
     patch(this.#totals, totalsView(plan));
@@ -125,6 +132,7 @@ export class Review {
     this.#consentText.textContent = consent;
     this.#nameRow.hidden = !nameToType;
     this.#nameText.textContent = nameToType;
+    this.#namePurpose.textContent = plan?.losses ? " to accept the loss" : " to confirm";
     this.#button.textContent = label;
     this.#button.className = consent || nameToType ? "primary danger" : "primary";
     this.#button.ariaDisabled = `${!this.#isReady}`; // Unlike `disabled`, this keeps the focus.
@@ -138,7 +146,7 @@ export class Review {
     try {
       const current = proposal.dependsOnCluster ? await this.#options.propose(true) : proposal;
       if (current && outline(current.plan) === outline(proposal.plan)) {
-        const response = await proposal.run(this.#why.value.trim());
+        const response = await proposal.run(this.#why.value.trim(), proposal.plan.losses ?? []);
         announce(`${proposal.label}: accepted`);
         if (!this.#signal.aborted) this.#options.onDone(proposal, response);
         return;

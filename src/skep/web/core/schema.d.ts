@@ -40,6 +40,7 @@ export interface ApplyBody {
   marks?: Record<string, string>;
   noBackup?: boolean;
   sender?: SenderBody | null;
+  acceptLoss?: Array<string>;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -901,6 +902,8 @@ export interface PlanBody {
   noBackup?: boolean;
   sender?: SenderBody | null;
   newRepositories?: Array<string>;
+  acceptLoss?: Array<string>;
+  deployFollows?: boolean;
 }
 
 export interface PlanView {
@@ -1044,6 +1047,8 @@ export interface Remark {
   text: string;
   severity: Severity;
   isRoutine: boolean;
+  losses: Array<string>;
+  consent: string;
 }
 
 export interface Remedy {
@@ -1281,6 +1286,7 @@ export type RunState = "starting" | "running" | "succeeded" | "failed" | "cancel
 
 export interface ScaleBody {
   count: number;
+  acceptLoss?: Array<string>;
   why?: string;
   ifGeneration?: number | null;
 }
@@ -1521,6 +1527,7 @@ export interface StackChangeBody {
   why?: string;
   ifGeneration?: number | null;
   cachedImages?: boolean;
+  acceptLoss?: Array<string>;
 }
 
 export interface StackDeployBody {
@@ -1538,6 +1545,7 @@ export interface StackDeployBody {
   cachedImages?: boolean;
   compose?: boolean;
   defaults?: "" | "0.6";
+  acceptLoss?: Array<string>;
   registryAuth?: Record<string, string> | null;
   why?: string;
   ifGeneration?: number | null;
@@ -1599,6 +1607,7 @@ export interface StackPlanBody {
   cachedImages?: boolean;
   compose?: boolean;
   defaults?: "" | "0.6";
+  acceptLoss?: Array<string>;
 }
 
 export interface StackPlanResult {

@@ -120,6 +120,6 @@ async function propose(stack, path, services, cachedImages) {
     label: `Change ${stack}`,
     hasChanges: view.change !== "unchanged",
     dependsOnCluster: true,
-    run: (why) => send("POST", path, { services, why, ifGeneration: view.generation }),
+    run: (why, acceptLoss) => send("POST", path, { services, why, acceptLoss, ifGeneration: view.generation }),
   };
 }

@@ -1,6 +1,6 @@
 """The choices that the plan and the deploys of a folder's stacks share."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -24,6 +24,8 @@ class StackOptions:
 
     why: the command, for the stacks' histories.
     prune: remove the services, networks, configs and secrets that are no longer in the stacks' files.
+    losses: the volumes and services whose data the deploys may lose.
+    is_dry_run: no deploy follows the plan, which must therefore find all that a deploy would.
     named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
     skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
     refused: stacks that the plan has refused, with the reasons. They are not deployed, and count as failed.
@@ -40,6 +42,8 @@ class StackOptions:
     adopt: bool = False
     prune: bool = False
     no_backup: bool = False
+    losses: Sequence[str] = ()
+    is_dry_run: bool = False
     rollback_on_failure: bool = False
     pull: Pull = Pull.NO
     is_rebuild: bool = False

@@ -55,6 +55,7 @@ class PlannedStack:
     details: the lines that follow those of the effects.
     obstacle: the reason why the server has refused the plan, if it has.
     refusal: the reason why the command does not try the deploy, if that is certain to fail.
+    is_blocked: the server would refuse a deploy that is due, or that a changed source leads to.
     """
 
     stack: FolderStack
@@ -64,6 +65,7 @@ class PlannedStack:
     details: Sequence[str] = ()
     obstacle: str = ""
     refusal: str = ""
+    is_blocked: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +90,11 @@ class StacksPlan:
     notes: Sequence[str] = ()
     commits: Mapping[str, str] = field(default_factory=dict)
     samples: Sequence[str] = field(default_factory=list)
+
+    @property
+    def blocked(self) -> list[str]:
+        """The keys of the stacks that are blocked."""
+        return [str(entry.stack.spec.key) for entry in self.stacks if entry.is_blocked]
 
     @property
     def refusals(self) -> dict[str, str]:
@@ -198,7 +205,7 @@ def _expected_builds(stack: FolderStack, found: Comparison, options: StackOption
     if not options.builds_again or options.pull is Pull.ONLY:
         return []
     is_delivered = found.verdicts[stack.spec.name] is Verdict.DELIVERED
-    if is_delivered and not options.is_short:
+    if is_delivered and not (options.is_short or options.is_dry_run):
         return []
     outdated = [build for build in stack.stack.builds if options.is_outdated(build)]
     return [*stack.stack.builds] if is_delivered and not outdated else outdated
@@ -228,7 +235,7 @@ def _planned(
         plan = server.plan(name, [request[other] for other in sorted(found.needs[name] if is_due else [name])])
     except RefusedImageError as error:
         details = [INDENT + remark_line(Remark(line, Severity.BLOCKED)) for line in str(error).splitlines()]
-        entry = replace(entry, action=_BLOCKED, is_ordinary=False, details=details)
+        entry = replace(entry, action=_BLOCKED, is_ordinary=False, details=details, is_blocked=True)
         return replace(entry, obstacle=f"stack/{name}: {plain(str(error))}", refusal=str(error))
     except CommandError as error:
         obstacle = f"stack/{name}: {plain(str(error))}"
@@ -237,7 +244,8 @@ def _planned(
         action = _BLOCKED if is_due else "blocked if an image changes"
         if is_due and stack.stack.builds and server.options.builds_again:
             action += " unless a new build removes the cause"
-        entry = replace(entry, action=action, is_ordinary=False)
+        is_certain = is_due or any(map(server.options.is_outdated, expected))
+        entry = replace(entry, action=action, is_ordinary=False, is_blocked=is_certain)
         plan = replace(plan, remarks=_without_notes(plan.remarks))
         remarks = _without_notes(remarks)
     if not plan.sets_ports:

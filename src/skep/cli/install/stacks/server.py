@@ -169,7 +169,7 @@ class StackServer:
     def _plan(self, name: str, request: Sequence[FolderStack], body: Mapping[str, object]) -> DeployEffects:
         """Ask for a plan. The server may still lack a repository of the folder, which it gets before the deploy."""
         body = {**body, "newRepositories": _repositories_of(request)}
-        plans = self._send("/v1/plan", request, body, list[PlanView])
+        plans = self._send("/v1/plan", request, {**body, "deployFollows": not self.options.is_dry_run}, list[PlanView])
         plan = next(plan for plan in plans if plan["key"] == f"stack/{name}")
         return _effects(plan, self._builds(request), are_built=False)
 
@@ -193,9 +193,13 @@ class StackServer:
 
     def _body(self, request: Sequence[FolderStack]) -> dict[str, object]:
         options = self.options
-        sender = sender_body(self._sender(request))
-        pulls = options.pull is not Pull.NO
-        return {"adopt": options.adopt, "noBackup": options.no_backup, "resolve": pulls, "sender": sender}
+        return {
+            "adopt": options.adopt,
+            "noBackup": options.no_backup,
+            "resolve": options.pull is not Pull.NO,
+            "acceptLoss": options.losses,
+            "sender": sender_body(self._sender(request)),
+        }
 
     def _sender(self, request: Sequence[FolderStack]) -> Sender:
         options = self.options

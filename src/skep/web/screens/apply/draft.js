@@ -106,8 +106,8 @@ export class Draft {
     const body = { files: [{ name: EDITOR_FILE, text: this.text }], adopt: this.adopt };
     const views = /** @type {PlanView[]} */ (await send("POST", "/v1/plan", { ...body, cachedImages }));
     const ifGenerations = views.map(({ key, generation }) => ({ key, generation }));
-    /** @param {string} why */
-    const run = (why) => send("POST", "/v1/apply", { ...body, why, ifGenerations });
+    /** @type {FileProposal["run"]} */
+    const run = (why, acceptLoss) => send("POST", "/v1/apply", { ...body, why, acceptLoss, ifGenerations });
     return { views, warnings: [], run };
   }
 
@@ -130,8 +130,9 @@ export class Draft {
     const { plan, warnings } = /** @type {StackPlanResult} */ (
       await send("POST", `${path}/plan`, { ...body, cachedImages })
     );
-    /** @param {string} why */
-    const run = (why) => send("POST", `${path}/deploy`, { ...body, why, ifGeneration: plan.generation });
+    /** @type {FileProposal["run"]} */
+    const run = (why, acceptLoss) =>
+      send("POST", `${path}/deploy`, { ...body, why, acceptLoss, ifGeneration: plan.generation });
     return { views: [plan], warnings, run };
   }
 }
