@@ -24,23 +24,27 @@ ACCEPTED = "accepted"
 
 _READ_LOGIN = f"""{SETTING}
 user=$(skep_setting SKEP_USER) && password=$(skep_setting SKEP_PASSWORD) && name=$(skep_setting SKEP_DATABASE) || exit
+host=$(cat /etc/hostname) || exit
 """
-"""The values come in the environment, which no list of processes or of Docker's events shows."""
+"""The values come in the environment, which no list of processes or of Docker's events shows.
 
-# The images trust every login from their own loopback address or socket, so these go by the container's name.
+The images may trust every login from their own loopback address or socket, so the clients use the container's name.
+"""
+
 _POSTGRES_LOGIN = """
 : "${user:=postgres}"
-PGPASSWORD=$password psql -Xwq -h "$HOSTNAME" ${SKEP_PORT:+-p "$SKEP_PORT"} -U "$user" -d "${name:-$user}" -c ''
+PGPASSWORD=$password psql -Xwq -h "$host" ${SKEP_PORT:+-p "$SKEP_PORT"} -U "$user" -d "${name:-$user}" -c '' || exit
 """
 _MYSQL_LOGIN = """
 if command -v mariadb >/dev/null; then set -- mariadb --no-defaults --skip-ssl-verify-server-cert
 else set -- mysql --no-defaults; fi
-case ${user:=root}@${MARIADB_ROOT_HOST-}${MYSQL_ROOT_HOST-} in root@localhost) host=localhost;; *) host=$HOSTNAME;; esac
-MYSQL_PWD=$password "$@" -h "$host" ${SKEP_PORT:+-P "$SKEP_PORT"} -u "$user" ${name:+-D "$name"} -e 'do 1'
+[ "${user:=root}@${MARIADB_ROOT_HOST-}${MYSQL_ROOT_HOST-}" != root@localhost ] || host=localhost
+MYSQL_PWD=$password "$@" -h "$host" ${SKEP_PORT:+-P "$SKEP_PORT"} -u "$user" ${name:+-D "$name"} -e 'do 1' || exit
 """
 _MONGO_LOGIN = """
-user=$user password=$password mongosh --quiet ${SKEP_PORT:+--port "$SKEP_PORT"} admin \\
-    --eval 'db.auth(process.env.user, process.env.password)'
+export user password
+mongosh --quiet --host "$host" ${SKEP_PORT:+--port "$SKEP_PORT"} "${name:-admin}" \\
+    --eval 'db.auth(process.env.user, process.env.password)' || exit
 """
 
 
@@ -48,7 +52,7 @@ user=$user password=$password mongosh --quiet ${SKEP_PORT:+--port "$SKEP_PORT"} 
 class Account:
     """An account that an image creates at its first start. Of each list of variables, the first that is set counts.
 
-    login: a script that succeeds if the server accepts `$user` with `$password` for the database `$name`.
+    login: a script that exits unless the server accepts `$user` with `$password` for the database `$name`.
     statement: changes the password.
     """
 
@@ -60,7 +64,7 @@ class Account:
 
     @property
     def script(self) -> str:
-        return f"{_READ_LOGIN}{self.login.strip()} && echo {ACCEPTED}"
+        return f"{_READ_LOGIN}{self.login}echo {ACCEPTED}"
 
 
 ACCOUNTS = (
@@ -118,8 +122,8 @@ class LoginChange:
     @property
     def risk(self) -> Risk:
         cause = (
-            f"the clients and backups of {self.spec.name} would be locked out: it reads {listing([*self.variables])} only "
-            "at its first start, and skep could not log in with the changed settings"
+            f"the clients and backups of {self.spec.name} would be locked out: it reads {listing([*self.variables])} "
+            "only at its first start, and skep could not log in with the changed settings"
         )
         path = f"services.{self.spec.stack.service}.environment" if self.spec.stack else "Env"
         return Risk(RiskKind.DATABASE_LOGIN, cause, path, (self.spec.name,), remedy=self.remedy)
@@ -186,8 +190,8 @@ def _setting(spec: WorkloadSpec, variables: Sequence[str]) -> _Setting:
 
 def login_note(risks: Iterable[Risk]) -> str:
     """The advice for a rollback with these risks, in case that its visitors get errors. Empty without a login."""
-    logins = (risk for risk in risks if risk.kind is RiskKind.DATABASE_LOGIN)
-    notes = (
-        f"The rollback has restored a login that {risk.names[0]} may not accept. {risk.remedy}." for risk in logins
+    return " ".join(
+        f"The rollback has restored a login that {risk.names[0]} may not accept. {risk.remedy}."
+        for risk in risks
+        if risk.kind is RiskKind.DATABASE_LOGIN
     )
-    return " ".join(notes)
