@@ -85,15 +85,18 @@ def test_a_failure_without_a_policy_lasts_a_day() -> None:
     assert reasons(one, 30, BackupPolicy("offsite")) == ["BackupFailed"]
 
 
-def test_a_failed_move_ends_with_the_next_one_or_after_a_day() -> None:
+def test_a_failed_move_ends_with_the_next_success_or_after_a_day() -> None:
     failed = at(0, FAILED, MOVE)
     assert [reasons(record(failed, at(0.1)), day) for day in (0.9, 1.1)] == [["MoveFailed"], []]
-    assert reasons(record(failed, at(0.1, RUNNING, MOVE)), 0.2, None) == []
+    assert reasons(record(failed, at(0.1, RUNNING, MOVE)), 0.2, None) == ["MoveFailed"]
+    assert reasons(record(failed, at(0.1, TransferState.SUCCEEDED, MOVE)), 0.2, None) == []
 
 
 def test_a_half_restored_volume_is_one_lasting_problem() -> None:
     failed = record(at(0, FAILED, RESTORE))
     assert reasons(failed, 0.5, None) == ["RestoreFailed"]
+    cancelled = at(0.1, TransferState.CANCELLED, RESTORE)
+    assert reasons(record(at(0, FAILED, RESTORE), cancelled), 0.5, None) == ["RestoreFailed"]
     assert [reasons(replace(failed, damage="half"), day, None) for day in (0.5, 9)] == [["VolumeDamaged"]] * 2
 
 

@@ -76,6 +76,16 @@ def test_problems(covered: CoveredStack | None, story: str, day: float, reasons:
     assert [problem.reason for problem in found] == reasons.split()
 
 
+@pytest.mark.parametrize(("due_s", "story", "is_ended"), [(0, "1, 2", True), (0, "2, 1", False), (DAY, "1, 2", False)])
+def test_a_frequent_backup_makes_up_only_for_an_earlier_manual_one(due_s: int, story: str, is_ended: bool) -> None:
+    failed_day, good_day = story.split(",")
+    good, failed = record_of(f"backup failed {failed_day}, backup succeeded {good_day}").transfers
+    good = replace(good, is_frequent=True)
+    record = StackTransferRecord("shop", (good, replace(failed, due_s=due_s)), last_good=good, frequent_since_s=1)
+    problems = stack_problems(record, SHOP, {}, 2.1 * DAY)
+    assert ["not a frequent one" in problem.advice for problem in problems] == ([] if is_ended else [bool(due_s)])
+
+
 def test_a_set_counts_only_for_its_parts_and_while_its_repository_exists() -> None:
     record = record_of("backup succeeded 1, drill succeeded 2 1")
 

@@ -534,6 +534,29 @@ async def test_a_restore_that_has_begun_to_write_outlasts_a_hung_repository(shop
     assert (await shop.result()).state == "succeeded"
 
 
+@pytest.mark.parametrize(
+    ("step", "reason"),
+    [(TransferStep.SAVE, "RestoreFailed"), pytest.param(TransferStep.RESTORE, "VolumeDamaged", marks=pytest.mark.slow)],
+)
+def test_the_problem_of_a_failed_restore_lasts_until_the_next_has_succeeded(step, reason):
+    async def test(shop):
+        await shop.open()
+        await shop.do(BACKUP)
+        await shop.start(RESTORE, force=True)
+        await shop.reach(step)
+        shop.restic.repository.cut = True
+        assert (await shop.result(within_s=1500)).state == "failed"
+        shop.restic.repository.cut = False
+        shop.restic.last_pass_s = 20
+        await shop.start(RESTORE, force=True)
+        await shop.reach(TransferStep.RESTORE)
+        assert reason in await shop.problems(5)
+        assert (await shop.result()).state == "succeeded"
+        assert reason not in await shop.problems(5)
+
+    with_overview(test)()
+
+
 @pytest.mark.slow
 @with_shop
 async def test_no_service_starts_on_a_half_restored_copy(shop):

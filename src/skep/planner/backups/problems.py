@@ -130,13 +130,20 @@ def _damage(record: TransferRecord) -> ProblemView | None:
 
 def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
     """The problem of the last move or restore, if it has failed. A user may have started it without waiting."""
-    last = next((transfer for transfer in record.transfers if transfer.kind is not TransferKind.BACKUP), None)
+    last = next(filter(_is_settled_change, record.transfers), None)
     if last is None or last.stack or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
         return None
     what = f"move to node {last.target}" if last.kind is TransferKind.MOVE and last.target else last.kind
-    advice = f"Fix the cause, and repeat the {last.kind}. This problem ends then, or after a day."
+    advice = f"Fix the cause, and repeat the {last.kind}. This problem ends with its success, or after a day."
     problem = _on_volume(record, "Change", f"{last.kind.capitalize()}Failed", f"its {what} failed", advice)
     return replace(problem, error=last.error, since_s=last.ended_s)
+
+
+def _is_settled_change(transfer: Transfer) -> bool:
+    """Whether it is a move or restore that has ended. A cancel settles only a move, whose data is where it was."""
+    if transfer.kind is TransferKind.BACKUP or transfer.is_active:
+        return False
+    return transfer.kind is TransferKind.MOVE or transfer.state is not TransferState.CANCELLED
 
 
 def _is_recent(transfer: Transfer, now_s: float) -> bool:

@@ -70,12 +70,22 @@ def failures(record: StackTransferRecord, kind: StackTransferKind) -> list[Stack
     found = []
     passed: list[StackTransfer] = []
     for transfer in (transfer for transfer in record.ordinary if transfer.kind is kind):
-        is_fixed = any(_makes_up_for(success, transfer) for success in passed)
+        is_fixed = _has_frequent_stand_in(record, transfer) or any(_makes_up_for(good, transfer) for good in passed)
         if transfer.state is TransferState.SUCCEEDED:
             passed.append(transfer)
         elif transfer.state is TransferState.FAILED and not is_fixed:
             found.append(transfer)
     return found
+
+
+def _has_frequent_stand_in(record: StackTransferRecord, failure: StackTransfer) -> bool:
+    """Whether a complete frequent backup has followed a failed one of a user or a release.
+
+    It does not stand in for a scheduled one, which may have to stop services or save builds.
+    """
+    good = record.last_good
+    is_later = good is not None and good.is_frequent and good.created_s > failure.created_s
+    return failure.kind is BACKUP and not failure.due_s and is_later
 
 
 def _makes_up_for(success: StackTransfer, failure: StackTransfer) -> bool:
@@ -124,16 +134,19 @@ def _problem(
     stack = record.stack
     good = record.last_good
     proof = record.last_proof
+    failed = failures(record, kind)
+    needs_ordinary = record.frequent_since_s and (not failed or any(failure.due_s for failure in failed))
     last_success = {
         BACKUP: f"; the last good one is from {time_text(good.set_s)}" if good else "; it has no good one",
         DRILL: f"; the last one that passed was at {time_text(proof.ended_s)}" if proof else "; none has passed",
         RESTORE: "",
     }
+    ends_it = "A good backup that is not a frequent one" if needs_ordinary else "The next good backup"
     advice = {
-        BACKUP: f"Fix the cause. The next good backup ends this problem. To take one: `skep stack backup {stack}`.",
+        BACKUP: f"Fix the cause. {ends_it} ends this problem. To take one: `skep stack backup {stack}`.",
         DRILL: "Its backups may not restore. Fix the cause, and take a new backup if the last one is damaged. The next "
         f"drill that passes ends this problem. To run one: `skep stack drill {stack}`.",
-        RESTORE: "Fix the cause, and repeat the restore. This problem ends then, or after a day.",
+        RESTORE: "Fix the cause, and repeat the restore. This problem ends with its success, or after a day.",
     }
     return ProblemView(
         id=f"{Kind.STACK}/{stack}/{kind.capitalize()}",
