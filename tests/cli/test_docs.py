@@ -76,7 +76,8 @@ def test_every_state_is_explained() -> None:
 def test_every_condition_and_every_reason_of_the_planner_is_explained() -> None:
     rows = [line for line in PROBLEMS.splitlines() if line.count("|") == 5]
     told = {line.split("|")[1].split()[0] for line in rows if line.split("|")[1].split()}
-    assert [kind.value for kind in ConditionType if kind.value not in told] == []
+    only_stored = [ConditionType.BACKUPS_UNREAD]
+    assert [kind for kind in ConditionType if kind.value not in told] == only_stored
     reasons = " ".join(line.split("|")[2] for line in rows)
     # what backs off is told by the condition of the act that failed
     assert [kind.value for kind in NoteKind if kind.value not in reasons and kind is not NoteKind.BACKING_OFF] == []

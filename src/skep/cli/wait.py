@@ -363,7 +363,7 @@ def _warn_if_stopped(views: Iterable[KeyView]) -> None:
 
 
 def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, KeyView]) -> None:
-    """Warn of objects that are Degraded, or whose backups or data need attention.
+    """Warn of objects that are Degraded, or whose data needs attention.
 
     A service that runs without its data fails no wait, because no deploy can fix that.
     """
@@ -371,9 +371,6 @@ def _warn_if_degraded(wanted: Iterable[Goal], views: Mapping[str, KeyView]) -> N
         view = views[goal.key]
         if (state := shown_state(view)).word == "Degraded":
             tell(f"skep: warning: {view['key']} is Degraded: {state.detail}")
-        for condition in view["conditions"]:
-            if condition["reason"] == "BackupsUnread":
-                tell(f"skep: warning: {view['key']}: {plain(condition['message'])}")
         for notice in _data_notices(goal, view):
             tell(f"skep: warning: {notice}")
 

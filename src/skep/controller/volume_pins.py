@@ -64,7 +64,7 @@ from skep.planner.backups.records import old_copies_by_node
 from skep.planner.backups.targets import spare_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL
 from skep.planner.volumes.changes import require_settled, survey_of
-from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, unread_warning
+from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, needs_search
 from skep.planner.volumes.new_paths import may_create, not_writable, possible_copies, unused_path_volumes
 from skep.planner.volumes.pins import (
     ServicePins,
@@ -113,14 +113,14 @@ class PinPlan:
 
     changes: each volume's next record, or None to release it.
     toggles: the volumes whose labels must be closed or opened, each with its node. A closed label lets no task start.
-    unsearched: a new volume whose repository must be asked for backups first.
+    unsearched: the new volumes whose repositories must be asked for backups first.
     new_paths: the volumes of paths that a container is about to mount, perhaps for the first time.
     """
 
     pins: ServicePins
     changes: Mapping[str, Pin | None] = field(default_factory=dict)
     toggles: Sequence[tuple[str, Node]] = ()
-    unsearched: NewVolume | None = None
+    unsearched: Sequence[NewVolume] = ()
     new_paths: Sequence[str] = ()
 
 
@@ -309,8 +309,8 @@ class Pins:
             with suppress(ConflictError):  # the node may have returned, so the next reconcile decides again
                 labels = {**node.labels, **{PIN_LABEL + volume: value for volume, value in values.items()}}
                 await user.manager.update_node(node.id, node.version, labels=labels)
-        if plan.unsearched:
-            self.search(plan.unsearched)
+        for new in plan.unsearched:
+            self.search(new)
         if plan.changes:
             await self._change_all(user, plan)
         await self.create_paths(user, plan.new_paths)
@@ -401,19 +401,30 @@ class Pins:
         """Plan the workload's pins from the whole Swarm. The first volume that must wait holds the workload."""
         specs = [user.spec, *(spec for spec in await self.declared(user.cluster) if spec.name != user.spec.name)]
         changes: dict[str, Pin | None] = dict.fromkeys(self._unneeded_pins(user, data, specs))
+        held: list[NewVolume] = []
         # Volumes that have a node come first, since the new ones must join them there.
         for volume in sorted(self._kept(user), key=lambda name: site_of(data, name).pin is None):
             pin = await self._next_pin(user, _after(data, changes), volume, specs)
+            if isinstance(pin, NewVolume):
+                held.append(pin)
+                continue
+            if held:  # the others get no pin yet, and are only looked at so that one search serves all
+                continue
             if isinstance(pin, VolumeTrouble):
                 return PinPlan(ServicePins(self._kept(user), trouble=pin, hold=pin.cause), changes)
-            if isinstance(pin, NewVolume):
-                search = known_search(pin, self.transfers.document(user.cluster, volume))
-                return PinPlan(held_pins(pin, search, self._kept(user)), changes, unsearched=None if search else pin)
             pin = pin and await self._with_machine(user.cluster, pin)
             node = data.node(pin.node_id) if pin and pin.labelled else None
             if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
                 changes[volume] = pin
+        if held:
+            return replace(self._held_plan(user, held), changes=changes)
         return replace(await self._plan_after(user, data, changes), toggles=_labels_to_toggle(data, self._kept(user)))
+
+    def _held_plan(self, user: VolumeUser, held: Sequence[NewVolume]) -> PinPlan:
+        """The plan of a workload whose new volumes may have backups. Its status names the first."""
+        known = [known_search(new, self.transfers.document(user.cluster, new.volume)) for new in held]
+        unsearched = [new for new, search in zip(held, known, strict=True) if needs_search(search)]
+        return PinPlan(held_pins(held[0], known[0], self._kept(user)), {}, unsearched=unsearched)
 
     def _unneeded_pins(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
         """The workload's volumes that have become disposable. Their labels stay until no service depends on them."""
@@ -484,7 +495,7 @@ class Pins:
         if not (seen.has or has_run) and (policy := (await self.policies(user.cluster, specs)).get(volume)):
             new = NewVolume(user.cluster, volume, policy.to, found, (await self._clusters.state(user.cluster)).id)
             search = known_search(new, self.transfers.document(user.cluster, volume))
-            if search is None or search.snapshot_s:
+            if search is None or search.holds_service:
                 return new
         return pin_to(volume, found, labelled=True)
 
@@ -503,11 +514,7 @@ class Pins:
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
         spare = await self._spare_node(user) if any(map(is_stranded, found)) else ""
         pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes), spare)
-        documents = (self.transfers.document(user.cluster, mount.source) for mount in user.spec.mounts)
-        warnings = {document.volume: trouble for document in documents if (trouble := unread_warning(document))}
-        covered = await self.policies(user.cluster, [user.spec]) if warnings else {}
-        warning = next((warnings[volume] for volume in covered if volume in warnings), None)
-        return PinPlan(replace(pins, trouble=pins.trouble or warning), changes)
+        return PinPlan(pins, changes)
 
 
 def _labels_to_toggle(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:

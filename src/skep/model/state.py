@@ -576,7 +576,7 @@ class ConditionType(StrEnum):
     UNSTABLE = "Unstable"
     """A service crashes often, although it is ready in between."""
     BACKUPS_UNREAD = "BackupsUnread"
-    """A new volume has started empty, and its repository could not be asked for earlier backups."""
+    """Only in conditions that skep 0.8.0 or earlier has stored. Such a service now waits for its volume."""
     DATA_NOT_ROLLED_BACK = "DataNotRolledBack"
     """A stack has returned to an earlier release, with the data that the later one left."""
     BACKUP_SKIPPED = "BackupSkipped"

@@ -706,6 +706,11 @@ class BackupSearch:
     error: str = ""
     stack: str = ""
 
+    @property
+    def holds_service(self) -> bool:
+        """Whether the volume has backups, or may have some, so that it starts empty only with a user's consent."""
+        return bool(self.snapshot_s or self.error)
+
 
 @dataclass(frozen=True, slots=True)
 class StoredTransfers:

@@ -159,5 +159,9 @@ def test_after_the_loss_of_the_whole_swarm(reader: Reader) -> None:
     assert reader.sql("SELECT id FROM rows") == ["1"]
 
     rebuild(reader)
-    assert "could not look for earlier backups" in reader.shell(f"{deploy} 2>&1")
+    refusal = " ".join(reader.shell(f"! {deploy} 2>&1").split())
+    assert "cannot tell whether it has backups" in refusal
+    assert "shop_data" not in engine.docker("volume", "ls", "-q")
+    [start_empty] = set(re.findall(r"skep volume pin shop_data \S+ --force", refusal))
+    reader.shell(f"{start_empty}; {deploy}")
     assert "skips the backups" in reader.shell(f"{secrets}\n{back_up}skep volume restore shop_data --dry-run")

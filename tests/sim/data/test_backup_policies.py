@@ -204,8 +204,10 @@ def test_a_failed_backup_is_one_alert_and_a_dead_node_names_the_last_good_one():
         sim, restic = site.sim, site.sim.world.restic
         sim.repositories = {"offsite": REPOSITORY}
         async with sim.running() as core:
+            await sim.apply(workload("db", 1) | {"Mounts": [{"Source": "data", "Target": "/d"}]})
+            await sim.clock.sleep(10)
             await sim.apply(database(Schedule="@every 2m", While="running"))
-            await sim.clock.sleep(300)  # the Swarm lacks the repository's secret
+            await sim.clock.sleep(290)  # the Swarm lacks the repository's secret
             restic.add_secret(sim.world.swarms()[0])
             await sim.clock.sleep(400)
             assert site.titles() == ["Needs you: volume data in prod", "Resolved: volume data in prod"]

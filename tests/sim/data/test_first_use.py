@@ -1,10 +1,11 @@
 """A new volume whose repository has its data, as after the loss of the whole Swarm."""
 
+import re
 from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import SetName
+from skep.model.backup_sets import BackupSet, SetName
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention
 from skep.model.restic import Listing, Snapshot, SnapshotKind
@@ -137,16 +138,66 @@ async def test_a_job_that_gets_the_volume_later_waits_too(shop):
 
 
 @with_repository
-async def test_an_unreadable_repository_is_a_warning_until_the_first_backup(shop):
+async def test_an_unreadable_repository_holds_the_service_until_it_shows_its_backups(shop):
     inherit(shop)
     shop.restic.repository.cut = True
-    await shop.deploy()
-    [problem] = (await shop.problems(0)).values()
-    assert (problem.reason, problem.attention) == ("BackupsUnread", Attention.ON_PURPOSE)
-    assert "cannot reach repository offsite" in (await shop.core.status.view(shop.spec().key)).members[0].detail
+    await shop.send()
+    problem = (await shop.problems(90))["WaitingForVolume"]
+    assert (problem.attention, shop.copies()) == (Attention.NEEDS_YOU, [])
+    assert "cannot reach repository offsite" in problem.cause + problem.error
     shop.restic.repository.cut = False
-    await shop.transfer(TransferKind.BACKUP)
-    assert await shop.problems() == {}
+    assert f"skep volume restore {VOLUME} --from offsite" in (await shop.problems(60))["WaitingForVolume"].advice
+    assert shop.copies() == []
+
+
+@pytest.mark.parametrize("fault", ["hangs", "wrong_password", "unread"])
+def test_a_service_starts_by_itself_once_its_repository_shows_no_backup(fault):
+    async def test(shop):
+        inherit(shop, "another")
+        repository = shop.restic.repository
+        sound = getattr(repository, fault)
+        setattr(repository, fault, {"b" * 64} if fault == "unread" else True)
+        await shop.send()
+        assert ("WaitingForVolume" in await shop.problems(200), shop.copies()) == (True, [])
+        setattr(repository, fault, sound)
+        await shop.until(shop.copies, 60)
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_the_advised_pin_deploys_while_the_repository_is_down(shop):
+    inherit(shop)
+    shop.restic.repository.cut = True
+    await shop.send()
+    advice = (await shop.problems(90))["WaitingForVolume"].advice
+    [node] = re.findall(rf"`skep volume pin {VOLUME} (\S+) --force`", advice)
+    with pytest.raises(RefusedError, match=r"cannot tell whether it has backups.*--force"):
+        await shop.core.volumes.pin(ASKED, node)
+    await shop.core.volumes.pin(replace(ASKED, force=True), node)
+    await shop.send()
+    await shop.settle()
+    assert (await shop.problems(0), shop.runs_on()) == ({}, [node])
+
+
+@with_repository
+async def test_one_job_searches_for_all_volumes_of_a_first_deploy(shop):
+    shop.set_policy()
+    for number in range(12):
+        shop.set_policy(f"v{number}")
+    shop.db["volumes"] += [f"v{number}:/v{number}" for number in range(10)]
+    shop.file["services"]["web"] = {"image": "web:1", "volumes": ["v10:/a", "v11:/b"], "depends_on": ["db"]}
+    await shop.deploy()
+    assert shop.jobs("snapshots") == 1
+
+
+@pytest.mark.parametrize(("volume", "is_held"), [(VOLUME, True), ("named", True), ("blog_data", False)])
+def test_a_set_of_a_later_skep_holds_only_the_volumes_that_it_may_have(volume: str, is_held: bool) -> None:
+    sealed = BackupSet("a", "shop", 1.0, cluster="managers", is_readable=False)
+    part = Snapshot("1", "named", SnapshotKind.DRAFT, 1.0, "managers", "old", part_of=sealed.name)
+    other = Snapshot("2", "wiki_data", SnapshotKind.BACKUP, 2.0, "managers", "old")
+    new = NewVolume("managers", volume, "offsite", node("a"), "new")
+    assert search_of(new, Listing((part, other), sets=(sealed,))).holds_service is is_held
 
 
 def test_a_saved_old_copy_is_no_backup_for_the_search() -> None:

@@ -54,13 +54,16 @@ class Shop:
     def release_with_backups(self) -> None:
         """Release version 1, with a backup before each later one."""
 
+        async def add_secret() -> None:
+            self.sim.world.restic.add_secret(self.swarm)
+
         async def fill() -> None:
             [home] = [node.host for node in self.swarm.nodes.values() if "shop_data" in node.host.volumes]
-            self.sim.world.restic.add_secret(self.swarm)
             self.sim.world.restic.write(home, "shop_data", "row")
 
         self.sim.repositories[REPOSITORY.name] = REPOSITORY
         self.top["x-skep"] = {"backup": {"to": REPOSITORY.name, "before_release": True, "while": "running"}}
+        self.laptop.run(add_secret())
         self.release("1")
         self.laptop.run(fill())
 

@@ -194,17 +194,6 @@ def test_new_volumes_wait_for_the_set_of_an_earlier_swarm(format):
     with_overview(test)()
 
 
-@with_overview
-async def test_the_first_set_ends_the_warning_of_a_failed_search(app):
-    app.restic.repository.cut = True
-    await app.send()  # `open` would pin the volumes, which spares them the search
-    await app.sim.converged(200)
-    assert list(await app.problems()) == ["BackupsUnread"]
-    app.restic.repository.cut = False
-    await app.do(BACKUP)
-    assert await app.problems() == {}
-
-
 @with_application
 async def test_a_volume_is_restored_from_a_newer_set_but_never_from_a_dump(app):
     await app.open()

@@ -77,8 +77,7 @@ class BackupFeature(Feature):
             core.catalog, core.topology, core.pins, core.repositories, cluster_volumes.is_plain
         )
         self._problems = self._build_problems(core)
-        self.searches = BackupSearches(cluster_volumes, jobs, core.supervisor)
-        jobs.listeners.append(self.searches.note)
+        self.searches = BackupSearches(cluster_volumes, jobs, clock, core.supervisor)
         self.last_good = self._problems.last_good
         self.of_cluster = self._problems.of_cluster
         self.gaps = self._gap_finder(core)

@@ -355,8 +355,7 @@ class Volumes:
             plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.cautions))
             if request.dry_run or not request.force:
                 new = [volume for volume in volumes if not (survey.site(volume).pin or seen[volume].has)]
-                losses, notes = await self._searches.before_pin(cluster, new, target)
-                plan = replace(plan, losses=(*plan.losses, *losses), notes=(*plan.notes, *notes))
+                plan = replace(plan, losses=(*plan.losses, *await self._searches.before_pin(cluster, new, target)))
             if plan.losses and not (request.force or request.dry_run):
                 raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:

@@ -120,7 +120,7 @@ class ObjectFacts:
 
 
 _OF_ANY_GENERATION = frozenset(
-    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned", "BackupsUnread"}
+    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned"}
 )
 """Reasons that do not judge a generation. The others are void from a change of the spec until its reconcile."""
 
@@ -261,8 +261,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
     for reason in sorted(
-        stated.keys()
-        & {"Orphaned", "JobsUndone", "NotApplied", "NotPinned", "BackupsUnread", "Unrepaired", "ScaledToZero"}
+        stated.keys() & {"Orphaned", "JobsUndone", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns"}):

@@ -261,7 +261,6 @@ SIDE_RULES = {
         next="",
     ),
     "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
-    "BackupsUnread": Rule(NEVER, "has started on a new volume that may have backups", next=""),
     "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
     "NotApplied": Rule(NEVER, "a network or volume differs from the stack file", next=""),
     "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),

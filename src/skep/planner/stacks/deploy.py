@@ -367,8 +367,7 @@ def _is_awaited_job(name: str, services: Sequence[ServiceFacts]) -> bool:
 
 def _up_status(view: KeyView) -> ServiceStatus:
     state = ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY
-    kinds = (ConditionType.BACKUPS_UNREAD, ConditionType.IMAGE_UNRESOLVED)
-    remarks = (condition.message for kind in kinds for condition in view.conditions if condition.type is kind)
+    remarks = (condition.message for condition in view.conditions if condition.type is ConditionType.IMAGE_UNRESOLVED)
     return ServiceStatus(state, next(remarks, ""))
 
 

@@ -1,16 +1,18 @@
 """Keeps a service from starting on an empty volume whose data is in a repository, as after the loss of a Swarm.
 
+A repository that cannot be read may have the data too, so the service also waits for that.
 `controller/backups/searches.py` looks into the repository.
 """
 
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import dataclass
 
 from skep.model import suggest
+from skep.model.backup_sets import BackupSet
 from skep.model.durations import time_text
 from skep.model.engine import Node
-from skep.model.restic import Cause, JobFailure, Listing, SnapshotKind
-from skep.model.state import ConditionType, VolumeTrouble
-from skep.model.transfers import BackupSearch, StoredTransfers, TransferState
+from skep.model.restic import Cause, JobFailure, Listing, Snapshot, SnapshotKind
+from skep.model.transfers import BackupSearch, StoredTransfers
 from skep.planner.volumes.pins import ServicePins, waiting
 
 
@@ -26,19 +28,29 @@ class NewVolume:
 
 
 def search_of(new: NewVolume, outcome: Listing | JobFailure) -> BackupSearch:
-    """The result of a look into the repository. One that does not exist yet has no backups."""
+    """The volume's result in a listing of the whole repository. One that does not exist yet has no backups."""
     if isinstance(outcome, JobFailure):
         error = "" if outcome.cause is Cause.NO_REPOSITORY else outcome.message
         return BackupSearch(new.origin, new.repository, error=error)
-    own = (found for found in outcome.snapshots if found.cluster == new.cluster and not found.old_node)
+    of_volume = (found for found in outcome.snapshots if found.volume == new.volume)
+    own = [found for found in of_volume if found.cluster == new.cluster and not found.old_node]
     usable = [found for found in own if found.kind is not SnapshotKind.DRAFT]
     # A restore takes replaced data only by its ID, so such a snapshot must not decide on the advised command.
     restorable = (found for found in usable if found.kind is not SnapshotKind.REPLACED)
     backups = [(found.time_s, found.part_of.stack if found.part_of else "") for found in restorable]
-    of_stacks = (*outcome.sets, *outcome.dumps)
-    backups += ((backup.time_s, backup.stack) for backup in of_stacks if backup.cluster == new.cluster)
+    unreadable = (backup for backup in outcome.sets if not backup.is_readable)
+    of_stacks = (backup for backup in (*unreadable, *outcome.dumps) if backup.cluster == new.cluster)
+    backups += ((backup.time_s, backup.stack) for backup in of_stacks if _may_have(backup, new.volume, own))
     time_s, stack = max(backups, default=(max((found.time_s for found in usable), default=0.0), ""))
-    return BackupSearch(new.origin, new.repository, time_s, stack=stack)
+    error = outcome.unread_text if outcome.unread and not time_s else ""
+    return BackupSearch(new.origin, new.repository, time_s, error, stack)
+
+
+def _may_have(backup: BackupSet, volume: str, snapshots: Sequence[Snapshot]) -> bool:
+    """Whether a set may have the volume with these snapshots. One that a later skep has sealed shows no parts."""
+    if backup.is_readable:
+        return any(part.volume == volume for part in backup.parts)
+    return volume.startswith(f"{backup.stack}_") or any(found.part_of == backup.name for found in snapshots)
 
 
 def known_search(new: NewVolume, document: StoredTransfers) -> BackupSearch | None:
@@ -47,48 +59,35 @@ def known_search(new: NewVolume, document: StoredTransfers) -> BackupSearch | No
     return search if search and search.origin == new.origin and search.repository in ("", new.repository) else None
 
 
+def needs_search(known: BackupSearch | None) -> bool:
+    """Whether the repository has yet to tell if it has backups of a volume."""
+    return known is None or bool(known.error)
+
+
 def held_pins(new: NewVolume, search: BackupSearch | None, kept: tuple[str, ...]) -> ServicePins:
-    """The pins of a service that waits for the search, or for a user's answer to its result."""
+    """The pins of a service that waits for the search, for its repository, or for a user's answer to the result."""
     volume = new.volume
     node = new.node.name
     if search is None:
         return ServicePins(kept, hold=f"looking for backups of the new volume {volume} in repository {new.repository}")
     start = "start all its new volumes empty" if kept[1:] else "start empty"
-    restore = f"it with `{suggest.restore_volume(volume, repository=new.repository, node=node, wait=True)}`"
-    if search.stack:
-        restore = f"its stack with `{suggest.restore_stack(search.stack, wait=True)}`"
+    if search.error:
+        keep = "Fix the repository: skep tries again by itself"
+    elif search.stack:
+        keep = f"Restore its stack with `{suggest.restore_stack(search.stack, wait=True)}`"
+    else:
+        keep = f"Restore it with `{suggest.restore_volume(volume, repository=new.repository, node=node, wait=True)}`"
     trouble = waiting(
         empty_start(new, search),
-        f"Restore {restore}. Or {start}, which deletes nothing: `skep volume pin {volume} {node} --force`. "
+        f"{keep}. Or {start}, which deletes nothing: `skep volume pin {volume} {node} --force`. "
         "Then repeat a deploy that has failed.",
     )
     return ServicePins(kept, trouble=trouble, hold=trouble.cause)
 
 
 def empty_start(new: NewVolume, search: BackupSearch) -> str:
-    """Say that a search has found snapshots."""
+    """Say that a search has found snapshots, or has failed."""
+    if search.error:
+        return f"volume {new.volume} would start empty, and skep cannot tell whether it has backups: {search.error}"
     newest = time_text(search.snapshot_s)
     return f"volume {new.volume} would start empty, but repository {new.repository} has its data of {newest}"
-
-
-def unread(volume: str, search: BackupSearch) -> str:
-    """Say that a search has failed."""
-    return f"skep could not look for earlier backups of the new volume {volume}: {search.error}"
-
-
-def without_error(document: StoredTransfers) -> StoredTransfers:
-    """Clear the error of a failed search, which ends `unread_warning`."""
-    return replace(document, search=document.search and replace(document.search, error=""))
-
-
-def unread_warning(document: StoredTransfers) -> VolumeTrouble | None:
-    """The warning after a failed search, until a transfer has succeeded. A restore names the earlier backups too."""
-    search = document.search
-    volume = document.volume
-    if not (search and search.error):
-        return None
-    if any(stored.transfer.state is TransferState.SUCCEEDED for stored in document.transfers):
-        return None
-    advice = "It has started empty. If it had data before, restore that. Its first backup ends this warning."
-    history = f"skep volume history {volume}"
-    return VolumeTrouble(ConditionType.BACKUPS_UNREAD, "BackupsUnread", unread(volume, search), advice, history)
