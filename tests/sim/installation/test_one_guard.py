@@ -89,7 +89,7 @@ def of_kind(kind: str, stacks: Stacks) -> Stacks:
 
 
 def post(roads: Roads, action: str, stacks: Stacks, losses: Sequence[str] = ()) -> Any:
-    """Deploy or plan through the API. Only an installation's folder has `x-skep.compose`, so that goes as a document."""
+    """Deploy or plan through the API. Only a folder's reader takes `x-skep.compose`, so that goes as a document."""
     if "compose" in stacks["shop"].get("x-skep", {}):
         file = read_stack([str(roads.laptop.folder.stacks_path / "shop")], StackFlags("shop", resolve_image="changed"))
         path = "/v1/plan" if action == "plan" else "/v1/apply"
@@ -187,7 +187,7 @@ def test_a_database_is_scaled_up_only_with_its_name(roads: Roads) -> None:
         ("/v1/workloads/shop_web/scale", {"count": 2}),
         ("/v1/stacks/shop/change", {"services": [{"name": "web", "count": 2}]}),
     ):
-        with pytest.raises(CommandError, match="destroys the database. Keep one replica.*--accept-loss shop_web"):
+        with pytest.raises(CommandError, match=r"destroys the database. Keep one replica.*--accept-loss shop_web"):
             roads.laptop.post(path, body)
     assert len(roads.site.tasks()) == 1
     roads.laptop.post("/v1/workloads/shop_web/scale", {"count": 2, "acceptLoss": ["shop_web"]})

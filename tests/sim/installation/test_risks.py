@@ -251,7 +251,7 @@ def test_a_blocked_pull_passes_with_the_consent(roads: Roads) -> None:
     roads.start(Road.INSTALL, stack("data:/data", WITH_FILES))
     roads.site.build(WITH_FILES)
     pull = partial(deliver_stacks, roads.laptop, roads.laptop.read())
-    with pytest.raises(CommandError, match="the deploy is blocked.*`--accept-loss shop_web`"):
+    with pytest.raises(CommandError, match=r"the deploy is blocked.*`--accept-loss shop_web`"):
         pull(StackOptions(pull=Pull.TOO))
     assert pull(StackOptions(pull=Pull.TOO, losses=["shop_web"])).deployed == {"shop"}
 
