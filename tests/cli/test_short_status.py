@@ -1,7 +1,9 @@
-"""The short status of an installation: what it must keep, and how it copes with odd sites and older servers."""
+"""The short status of an installation: what it must keep, and how it copes with odd sites."""
 
+import json
 import sys
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -206,3 +208,12 @@ def test_a_long_command_is_never_broken(site: Installed, screen: Screen) -> None
     command = f"skep stack describe {'long' * 20}"
     site.list("problems", ProblemView("s", Attention.NEEDS_YOU, "stack", "s", "s", "Failed", "failed", command=command))
     assert screen(site)[-2:] == ["    Command:", f"      {command}"]
+
+
+def test_the_status_of_the_last_release_can_be_read(screen: Screen, capsys: pytest.CaptureFixture[str]) -> None:
+    """An outage may come between the upgrades of the laptop and of the servers."""
+    site = Installed()
+    site.replies = json.loads((Path(__file__).parents[1] / "data/status-0.8.0.json").read_text())
+    assert any(line.startswith("shop") for line in screen(site))
+    status(site, "wide")
+    assert "shop_db" in capsys.readouterr().out

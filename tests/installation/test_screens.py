@@ -99,7 +99,7 @@ def test_a_missing_tag_is_refused_without_a_question(site: ScreenSite) -> None:
         assert QUESTION not in screen.lines
         assert "could not deploy stack/notes" in screen.last.text
         assert "has no image web:22" in screen.last.text
-        assert "blocked, and will not be deployed" in shown(*command, "--dry-run").text
+        assert "blocked, and will not be deployed" in shown(*command, "--dry-run", code=1).text
     assert Path("installation.json").read_text() == marker
 
     site.commit_code("Show the prices")

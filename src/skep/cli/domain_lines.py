@@ -400,6 +400,6 @@ def wait_lines(histories: Sequence[DomainHistoryView]) -> list[str]:
 
 def last_wait(histories: Sequence[DomainHistoryView]) -> SharedWait | None:
     """The newest wait in /v1/domains, with the names of its `domains`."""
-    waits = [(history["name"], wait) for history in histories for wait in history["waits"]]
+    waits = [(history["name"], wait) for history in histories for wait in history.get("waits", ())]
     last = max((wait for _, wait in waits), key=itemgetter("startSeconds"), default=None)
     return {**last, "domains": sorted(name for name, wait in waits if wait == last)} if last else None

@@ -34,7 +34,7 @@ def problem_lines(problems: Sequence[ProblemView], ready: Collection[str], *, wi
     `ready` names the workloads that the table shows as Ready. A Swarm notices a failed machine later than skep.
     """
     limit = None if wide else SHOWN
-    shown = [problem for problem in problems if wide or not problem["partOf"]]
+    shown = [problem for problem in problems if wide or not problem.get("partOf")]
     lines = []
     for attention, heading in HEADINGS.items():
         if found := [problem for problem in shown if problem["attention"] == attention]:

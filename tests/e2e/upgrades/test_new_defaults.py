@@ -55,8 +55,9 @@ def test_the_switch_restarts_nothing(site: Site, released: dict[str, str]) -> No
     laptop.install(exits=0, **released)
     started = containers(site)
     assert services_of(started) == ["proxy_traefik", "shop_migrate", "shop_web"]
+    assert "without --new-defaults first" in laptop.install("--new-defaults", exits=1)
+    laptop.install()
     folder = contents(laptop.folder)
-    assert "An older server has made this plan" in laptop.install("--new-defaults", "--dry-run")
     assert "add --yes" in laptop.skep("install", "--new-defaults", exits=1)
     assert contents(laptop.folder) == folder
 
@@ -76,7 +77,7 @@ def test_the_switch_restarts_nothing(site: Site, released: dict[str, str]) -> No
 
 @pytest.mark.timeout(1800)
 def test_compose_files_and_databases_restart_as_planned(site: Site, released: dict[str, str]) -> None:
-    """The upgrade and the firewall restart nothing. Both the older server and the new one foresee each restart."""
+    """The upgrade and the firewall restart nothing. The plan of the switch foresees each restart."""
     laptop = site.laptop
     write_source(laptop)
     for file in (FILES / RELEASE).iterdir():
@@ -87,7 +88,6 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     eventually(lambda: customers.ask("POST", "uploads?1", upload(1))[0], 200)
     customers.ask("POST", "orders?1")
     started = containers(site)
-    older_plan = laptop.install("--new-defaults", "--dry-run")
     laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
     laptop.install()
     assert "4789" in site.data_host.run("nft list table inet skep")
@@ -98,7 +98,6 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     restarted = services_of(containers(site) - started)
     assert restarted == ["shop_db", "shop_migrate", "shop_web", "wiki_db"]
     assert planned_restarts(plan) == restarted
-    assert planned_restarts(older_plan) == restarted
     assert "No changes" in laptop.install()
     await_shop(site)
     assert customers.stored() == {("orders", 1), ("uploads", 1)}

@@ -72,7 +72,7 @@ class DeadHosts:
 def dead_hosts(problems: Sequence[ProblemView]) -> DeadHosts:
     """Find the hosts among the problems."""
     nodes = {problem["id"]: problem["name"] for problem in problems if problem["kind"] == "node"}
-    parts = [problem for problem in problems if problem["partOf"] in nodes]
+    parts = [problem for problem in problems if problem.get("partOf") in nodes]
     waits = [part for part in parts if part["reason"] == "WaitingForVolume"]
     names = {wait["partOf"]: nodes[wait["partOf"]] for wait in waits}
     waiting = {wait["subject"]: names[wait["partOf"]] for wait in waits}

@@ -41,4 +41,4 @@ class Facts:
     @property
     def backup_ages(self) -> Sequence[StackBackupAges]:
         """The ages of each stack's backups."""
-        return self.status["backupAges"]
+        return self.status.get("backupAges", ())

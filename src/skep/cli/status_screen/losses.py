@@ -17,14 +17,14 @@ def loss_lines(stacks: Sequence[StackBackupAges], problems: Sequence[ProblemView
         lines.append(INDENT + plain(f"{ages['stack']}: {', '.join(_losses(ages))}"))
         if (miss := ages.get("miss")) and (ages["stack"], miss) not in quoted:
             lines.append(2 * INDENT + plain(f"Last frequent backup: {miss}"))
-        if ages["keepsAll"]:
+        if ages.get("keepsAll"):
             lines.append(2 * INDENT + _KEEPS_ALL)
     return ["", "A dead host would lose:", *lines] if lines else []
 
 
 def has_warning(ages: StackBackupAges) -> bool:
     """Whether there is more to say than an age: data without a backup, a missed backup, or backups that pile up."""
-    return bool(ages["unsaved"] or ages["keepsAll"] or ages.get("miss"))
+    return bool(ages["unsaved"] or ages.get("keepsAll") or ages.get("miss"))
 
 
 def loss_cell(ages: StackBackupAges) -> str:
