@@ -137,7 +137,7 @@ class Shop:
 
     def set_policy(self, **policy: object) -> str:
         """Deploy the volume with these fields under `backup`. Returns the output."""
-        self.stack.objects["volumes"] = {"data": {"x-skep": {"backup": {"to": "offsite", **policy}}}}
+        self.stack.objects["volumes"] = {"data": {"x-skep": {"backup": {"to": "offsite", "schedule": False, **policy}}}}
         return self.stack.deploy()
 
 

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(1500)]
 
 STACK = """
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: false, drill: false}
 services:
   files:
     image: skep/web:1

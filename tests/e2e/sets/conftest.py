@@ -37,7 +37,8 @@ class Swarm:
     def recipe(self, name: str, heading: str = "PostgreSQL", image: str = POSTGRES) -> Stack:
         """A stack that is not deployed yet, without schedules. Its service `db` runs on the worker."""
         text = (RECIPES / f"{heading}.yaml").read_text()
-        objects, folder = yaml.safe_load(text) | {"x-skep": {"backup": {"to": "offsite"}}}, self.folder / name
+        policy = {"to": "offsite", "schedule": False, "drill": False}
+        objects, folder = yaml.safe_load(text) | {"x-skep": {"backup": policy}}, self.folder / name
         services = objects.pop("services")
         deploy = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role==worker"]}}
         services["db"] |= {"image": image, "deploy": deploy}

@@ -27,7 +27,7 @@ IMAGE = "example/postgres:15"
 FILES = ("logs", "mail", "photos", "uploads")
 STACK = f"""\
 x-skep:
-  backup: {{to: offsite}}
+  backup: {{to: offsite, schedule: false, drill: false}}
 services:
   db:
     image: {IMAGE}
@@ -43,6 +43,7 @@ services:
     healthcheck: {{disable: true}}
     volumes: [/srv:/notes, {", ".join(f"{name}:/files/{name}" for name in FILES)}]
     deploy: {{endpoint_mode: dnsrr}}
+    x-skep: {{unsaved: [/notes]}}
 volumes: {json.dumps({name: {} for name in ("data", *FILES)})}
 """
 

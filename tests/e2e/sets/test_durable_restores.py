@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(1800)]
 FILES = 1500
 STACK = """\
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: false, drill: false}
 services:
   web:
     image: example/files:1

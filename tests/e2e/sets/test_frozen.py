@@ -20,7 +20,7 @@ LINKED = "/var/lib/docker/volumes/shop_linked/_data"
 IDLE = f"cd {LINKED}; stat -c '%n %i %h %a %s %y' idle/*; cat idle/* | cksum"
 STACK = """\
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: false, drill: false}
 services:
   writer:
     image: skep/web:1

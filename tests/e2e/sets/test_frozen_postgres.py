@@ -13,7 +13,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 IMAGE = "example/postgres:15"
 STACK = f"""\
 x-skep:
-  backup: {{to: offsite}}
+  backup: {{to: offsite, schedule: false, drill: false}}
 services:
   db:
     image: {IMAGE}

@@ -41,7 +41,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
 
     docker(worker, "run", "--rm", "-v", "/srv/uploads:/up", "--entrypoint=sh", IMAGE, "-c", ">/up/.a; chown 33 /up/.a")
     web = service(placement={"constraints": ["node.role==worker"]})
-    shop.services["web"] = web | {"volumes": ["/srv/uploads:/uploads"]}
+    shop.services["web"] = web | {"volumes": ["/srv/uploads:/uploads"], "x-skep": {"unsaved": ["/uploads"]}}
     shop.objects["x-skep"] = policy = yaml.safe_load(snippet("Change the policy", "yaml"))["x-skep"]
     policy["backup"] |= {"schedule": "0 3 29 2 *", "drill": "0 5 29 2 *"}
     assert "Last proven: never" in follow("Back up")

@@ -1,4 +1,4 @@
-"""The upgrade of docs/data.md from PostgreSQL 17 to 18, on a stack with the page's first two lines.
+"""The upgrade of docs/data.md from PostgreSQL 17 to 18, on the page's first stack.
 
 A deploy stands in for `skep install`.
 """
@@ -77,7 +77,7 @@ def count_orders(swarm: Swarm) -> int:
 def shop_on_17(swarm: Swarm) -> Stack:
     """A running stack whose web service adds orders all the time. Its server has all that SERVER makes."""
     stack = swarm.recipe("shop")
-    stack.objects["x-skep"] = SHOP["x-skep"]
+    stack.objects["x-skep"] = {"backup": "offsite"}  # this server has two repositories
     stack.services["db"]["x-skep"] = SHOP["services"]["db"]["x-skep"]
     use_version(stack, SHOP["services"]["db"])
     stack.deploy()

@@ -43,6 +43,7 @@ def client(script: str, needs: dict[str, str], *volumes: str) -> dict[str, Any]:
         "environment": {"PGPASSWORD": PASSWORD},
         "stop_signal": "SIGTERM",
         "volumes": ["/tmp:/notes", *volumes],
+        "x-skep": {"unsaved": ["/notes"]},
         "depends_on": {name: {"condition": f"service_{condition}"} for name, condition in needs.items()},
     }
 

@@ -61,7 +61,7 @@ def test_a_blocked_plan_has_its_warnings_but_no_notes(laptop: Laptop) -> None:
     laptop.write("shop", web={**WEB, "volumes": ["./other:/data"], "ports": ["222:22"]}, top=KEY)
     plan = laptop.plan()
     assert "Blocked: " in plan
-    assert "has no backup" in plan
+    assert "Warning: " in plan
     assert "Note: " not in plan
 
 
