@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.planner.releases.changes import Change, Reach, Release, Services, data_obstacle, rollback_obstacle
+from skep.planner.releases.changes import Change, Reach, Release, Services, data_obstacle
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.stack_service import workload_of
@@ -20,25 +20,6 @@ def revision(**services: dict[str, Any]) -> Services:
     files = {"/s.yml": json.dumps({"services": services, "volumes": {"data": {}}}).encode(), "/.env": b""}
     contents = read_stack(["/s.yml"], "shop", Host(files.__getitem__, {}, "/")).contents
     return {service.name: workload_of(service, "shop", "") for service in contents.services}
-
-
-@pytest.mark.parametrize(
-    ("services", "obstacle"),
-    [
-        ({"web": NEW}, ""),
-        ({"web": {**NEW, "volumes": ["/etc/site:/site:ro"], "tmpfs": "/tmp"}}, ""),
-        ({"admin": {**WEB, "x-skep": {"domain": "admin.test", "port": 80}}}, ""),
-        ({}, "the deploy has changed no service"),
-        ({"web": {**NEW, "volumes": ["/srv:/srv"]}}, "web has changed, and has a volume"),
-        ({"web": {**NEW, "volumes": ["/cache"]}}, "web has changed, and has a volume"),
-        ({"web": NEW, "db": {"image": "db:2"}}, "db has changed, and has a volume"),
-        ({"web": NEW, "worker": {"image": "web:2"}}, "worker has changed, and has no domain"),
-        ({"web": NEW, "migrate": {**JOB, "image": "web:2"}}, "the job migrate may have changed data"),
-    ],
-)
-def test_only_a_release_that_holds_no_data_is_rolled_back(services: dict[str, Any], obstacle: str) -> None:
-    before = {"web": WEB, "db": DB, "migrate": JOB}
-    assert rollback_obstacle(Release(revision(**before), [revision(**(before | services))])) == obstacle
 
 
 @pytest.mark.parametrize(
@@ -66,22 +47,22 @@ def test_only_a_job_or_a_written_volume_prevents_a_rollback(
 
 def test_a_failed_deploy_in_between_counts() -> None:
     since = [revision(web=NEW, db=DB), revision(web=NEW, db={**DB, "image": "db:2"})]
-    assert rollback_obstacle(Release(revision(web=WEB, db=DB), since)) == "db has changed, and has a volume"
+    assert data_obstacle(Release(revision(web=WEB, db=DB), since), Reach()) == "db has changed, and writes a volume"
 
 
 def test_a_moved_tag_counts_and_a_service_that_left_the_file_does_not() -> None:
     release = Release(revision(web=WEB, worker={"image": "web:1"}), [revision(web=WEB)], renewed={"web"})
-    assert (release.changes(), rollback_obstacle(release)) == ({"web": Change.CONTAINERS}, "")
+    assert (release.changes(), data_obstacle(release, Reach())) == ({"web": Change.CONTAINERS}, "")
 
 
 @pytest.mark.parametrize("old", [DB, JOB])
 def test_a_rollback_brings_back_no_database_or_job_unasked(old: dict[str, Any]) -> None:
     release = Release(revision(web=WEB, old=old), [revision(web=NEW)])
-    assert rollback_obstacle(release) == "old has left the file, and could change data if it ran again"
+    assert data_obstacle(release, Reach()) == "old has left the file, and could change data if it ran again"
 
 
 def test_a_first_deploy_stays() -> None:
-    assert rollback_obstacle(Release({}, [revision(web=WEB)])) == "no earlier deploy has succeeded"
+    assert data_obstacle(Release({}, [revision(web=WEB)]), Reach()) == "no earlier deploy has succeeded"
 
 
 def test_a_new_count_is_not_watched() -> None:

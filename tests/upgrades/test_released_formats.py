@@ -32,6 +32,11 @@ WORKLOADS = [one for one in MADE if "service" in one.values[1]]  # type: ignore[
 FINGERPRINTED = [one for one in MADE if "services" not in one.values[1]["written"]]  # type: ignore[index]
 """All but the stack files."""
 
+DEFAULTS_OF_ALL = tuple(
+    f".defaults.{name}" for name in ("rebuild_images", "rolls_back_if_safe", "restores_serving_specs", "keeps_jobs")
+)
+"""The new defaults that now hold for every stack. A folder stores only the name of its defaults."""
+
 SAMPLES = {file.parent.name: json.loads(file.read_text()) for file in sorted(RELEASES.glob("*/samples.json"))}
 
 
@@ -89,7 +94,8 @@ def test_a_folder_opens_and_its_stacks_keep_their_marks(release: str, tmp_path: 
         wanted, home = laptop.facts(tmp_path / "first"), (tmp_path / "first").rename(tmp_path / "moved")
     else:
         wanted, home = told_by(release)["folder"], RELEASES / release / "laptop"
-    assert stored.lost(wanted, laptop.facts(home), "folder") == []
+    lost = stored.lost(wanted, laptop.facts(home), "folder")
+    assert [path for path in lost if not path.endswith(DEFAULTS_OF_ALL)] == []
 
 
 @pytest.mark.parametrize("release", sorted(file.parent.name for file in RELEASES.glob("*/snapshots.json")))

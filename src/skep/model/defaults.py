@@ -28,10 +28,6 @@ class Defaults:
 
     backup_while: the `while` of every form of `backup`.
     short_form_before_release: the `before_release` of a stack's `backup: NAME`.
-    rebuild_images: the images with which a rebuild starts a stack, without --images or --build.
-    rolls_back_if_safe: a push and an install both roll a failed release back, unless that could harm data.
-    restores_serving_specs: a failed service whose old containers all still run gets its previous spec again.
-    keeps_jobs: one-shot jobs have `rollback: keep` in a stack with `x-skep`, and a kept job fails no rollback.
     counts_image_checks: the `HEALTHCHECK` of a built image counts like a `healthcheck` in the file.
     keeps_connections_alive: services with `database` or under `x-skep.compose` get the sysctl `KEEPALIVE`.
 
@@ -47,10 +43,6 @@ class Defaults:
     name: DefaultsName
     backup_while: While
     short_form_before_release: BeforeRelease
-    rebuild_images: RebuildImages
-    rolls_back_if_safe: bool
-    restores_serving_specs: bool
-    keeps_jobs: bool
     counts_image_checks: bool
     keeps_connections_alive: bool
     closes_needless_ports: bool
@@ -64,10 +56,6 @@ OLD_DEFAULTS = Defaults(
     "",
     backup_while="stopped",
     short_form_before_release=WITHOUT_STOP,
-    rebuild_images="folder",
-    rolls_back_if_safe=False,
-    restores_serving_specs=False,
-    keeps_jobs=False,
     counts_image_checks=False,
     keeps_connections_alive=False,
     closes_needless_ports=False,
@@ -80,10 +68,6 @@ NEW_DEFAULTS = Defaults(
     "0.6",
     backup_while="frozen",
     short_form_before_release=AUTO,
-    rebuild_images="set",
-    rolls_back_if_safe=True,
-    restores_serving_specs=True,
-    keeps_jobs=True,
     counts_image_checks=True,
     keeps_connections_alive=True,
     closes_needless_ports=True,

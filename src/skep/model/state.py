@@ -618,6 +618,7 @@ class Record:
     volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
     completed_on: the ID of the Swarm, formed by a group, for which the ledger's completion counts.
     crashes: those of a Swarm service (planner/crashes.py).
+    completed_in: the newest generation in which a stack's Swarm service had completed, or 0.
     """
 
     key: Key
@@ -650,6 +651,7 @@ class Record:
     unresolved: Unresolved | None = None
     completed_on: str = ""
     crashes: CrashHistory = CrashHistory()
+    completed_in: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,6 @@
 """Releases of services with domains, from an install's folder and by hand."""
 
 import asyncio
-import shutil
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -20,7 +19,6 @@ from skep.cli.wait import Goal, wait_for
 from skep.model.spec import Key
 from skep.planner.releases.trials import STAY_UP_S
 from skep.planner.urls.watch import PROXY_LAG_S
-from tests.installation.folders import make_old
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError, Laptop, laptop
 
@@ -195,15 +193,6 @@ def test_a_change_of_another_service_must_keep_the_domain_answering(site: Site) 
     site.sim.url_probes.sites[site.url] = lambda: 500 if site.swarm.services.find("shop_api") else 200
     with pytest.raises(CommandError, match=r"was rolled back.*HTTP 500"):
         site.laptop.install()
-
-
-def test_the_old_defaults_roll_back_only_services_with_a_domain(site: Site) -> None:
-    make_old(site.laptop.folder)
-    shutil.rmtree(site.laptop.folder.stacks_path / "proxy")  # it runs on, with the new defaults
-    site.release("1")
-    assert site.failure("crash8").startswith("stack/shop was rolled back")
-    failure = site.failure("crash8", others={"api": {"image": "web:2"}})
-    assert "(not rolled back: api has changed, and has no domain)" in failure
 
 
 def test_a_domain_without_dns_fails_no_install(site: Site, capsys: pytest.CaptureFixture[str]) -> None:

@@ -16,7 +16,6 @@ from skep.model.installed import Installed
 from skep.model.swarm_errors import START_ATTEMPTS
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
-from tests.installation.folders import make_old
 from tests.sim.installation.test_folder_stacks import Laptop
 from tests.sim.installation.test_folder_stacks import laptop as laptop  # noqa: PLC0414 - a fixture
 
@@ -214,21 +213,6 @@ def test_a_service_that_was_not_replaced_gets_its_spec_back(shop: Shop, capsys: 
 
 
 @pytest.mark.slow
-def test_the_old_defaults_restore_no_spec(shop: Shop) -> None:
-    make_old(shop.laptop.folder)
-    shop.add_uploads()
-    shop.release("1")
-    shop.failure("sick")
-    shop.sleep(30)
-    assert shop.version() == "sick"
-
-    shop.failure("sick")  # this retry counts as a restart in the service's template
-    [old] = (task.id for task in shop.swarm.services.tasks() if task.runs)
-    shop.command("rollback")
-    assert shop.containers() == {old}
-
-
-@pytest.mark.slow
 def test_a_wait_outlasts_a_start_period_of_five_minutes(shop: Shop) -> None:
     shop.add_uploads()
     shop.web["healthcheck"] |= {"start_period": "5m", "interval": "60s"}
@@ -389,11 +373,10 @@ def test_a_release_that_returns_warns_that_its_kept_job_does_not_run(shop: Shop)
 
 @pytest.mark.slow
 def test_nothing_leads_back_to_the_release_that_a_failed_rollback_has_left(shop: Shop) -> None:
-    make_old(shop.laptop.folder)
     shop.add_migration()
     shop.release("1")
     shop.release("2")
-    shop.swarm.services.false_starts = START_ATTEMPTS  # the old migration fails
+    shop.swarm.services.false_starts = START_ATTEMPTS  # the old version fails
     with pytest.raises(CommandError, match="To complete the rollback to generation 1") as raised:
         shop.command("rollback")
     advice = " ".join([str(raised.value), *shop.problems_of_new_leader().values()])

@@ -28,7 +28,7 @@ from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
 from tests.fakes import docker_hub
 from tests.fakes.restic import REPOSITORY
-from tests.installation.folders import make_folder, make_old
+from tests.installation.folders import make_folder
 from tests.sim.loop import InlineThreads
 from tests.sim.recovery.test_restored_backups import Copy, either_copy
 from tests.sim.stack_files import request
@@ -183,18 +183,22 @@ def test_the_folders_own_files_are_no_change_by_hand(laptop: Laptop) -> None:
 
 
 def test_a_failed_deploy_fails_each_run_until_the_folder_is_fixed(laptop: Laptop) -> None:
-    make_old(laptop.folder)  # which leaves the rollback to the user
-    laptop.release(1)
+    def release(tag: int) -> list[str]:
+        """The volume leaves the rollback to the user."""
+        laptop.write("shop", web={"image": f"web:{tag}", "volumes": ["/srv/shop:/data"]})
+        return laptop.install()
+
+    release(1)
     laptop.project.sim.world.mark_bad("web:2")
     for _ in range(2):
         with pytest.raises(CommandError, match="stack/shop"):
-            laptop.release(2)
+            release(2)
         assert laptop.steps == ["deploy shop"]
     laptop.roll_back()
     with pytest.raises(CommandError, match="the folder's version was never seen to succeed"):
         laptop.install()
     assert (laptop.steps, laptop.image()) == ([], "web:1")
-    assert (laptop.release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")
+    assert (release(1), laptop.install(), laptop.plan()) == (DEPLOYED, [], "")
 
 
 def test_a_deploy_that_fails_after_a_stop_fails_the_next_run(laptop: Laptop) -> None:

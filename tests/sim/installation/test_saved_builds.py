@@ -295,11 +295,10 @@ def test_a_rebuild_starts_what_ran_and_the_next_install_releases_the_folder(admi
 
 
 @pytest.mark.slow
-def test_the_old_defaults_start_the_folders_images(admin: Admin, capsys) -> None:
+def test_the_old_defaults_start_the_images_of_the_backup_too(admin: Admin) -> None:
     admin.folder.marker = admin.folder.marker.with_defaults(OLD_DEFAULTS)
     admin.rebuild()
-    assert running_tag(admin) == "v2"
-    assert "Warning: shop_files ran build shop/files:v1 at the backup" in capsys.readouterr().out
+    assert running_tag(admin) == "v1"
 
 
 @pytest.mark.slow

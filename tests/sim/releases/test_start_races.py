@@ -219,14 +219,14 @@ def test_a_migration_fails_without_running_twice(races: int, command: str, repli
 
 
 @with_database
-async def test_a_first_migration_is_not_repeated_if_swarm_would_roll_back_to_it(shop: Database) -> None:
+async def test_a_first_migration_starts_once_although_its_file_asks_for_a_rollback(shop: Database) -> None:
     deploy = {"restart_policy": {"condition": "none"}, **ROLLS_BACK}
     shop.file["services"]["migrate"] = {"image": "web:1", "command": ["exit 0"], "deploy": deploy}
     shop.db["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
     shop.swarm.services.false_starts = 1
     await shop.send()
-    assert "DeployFailed" in (await watch(shop))[0]
-    assert not begun(shop, "shop_migrate")
+    assert "DeployFailed" not in (await watch(shop))[0]
+    assert begun(shop, "shop_migrate") == ["web:1"]
 
 
 # --- Workloads outside stacks

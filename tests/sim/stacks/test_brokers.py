@@ -56,3 +56,22 @@ async def test_a_new_broker_keeps_one_name(project: Project) -> None:
         broker |= change
         await project.deploy()
         assert (hostname(project), await problem(project)) == ("skep-broker", "")
+
+
+@simulated
+async def test_a_running_broker_keeps_running_and_names_the_host_of_its_data(project: Project) -> None:
+    broker = await add_broker(project)
+    await project.deploy_with_docker()
+    [task] = project.swarm.services.named("shop_mq").tasks
+    name = task.container_id[:12]
+    await project.deploy(adopt=True)
+    assert (project.tasks(), hostname(project)) == ({task.id}, None)
+    assert f'after a reboot, because it names its data after its host. Add `hostname: "{name}"`' in await problem(
+        project
+    )
+    broker["image"] = "web:2"
+    await project.deploy()
+    assert (hostname(project), f'`hostname: "{name}"`' in await problem(project)) == (name, True)
+    broker["hostname"] = name
+    await project.send()
+    assert (await problem(project), hostname(project)) == ("", name)

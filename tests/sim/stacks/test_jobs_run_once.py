@@ -7,12 +7,14 @@ import pytest
 
 from skep.model.images import unaliased
 from skep.model.views import Caller
+from tests.fakes.engine_local import _image_id
 from tests.fakes.swarm import SimNode
 from tests.sim.stack_files import SHOP
-from tests.sim.stack_project import Project, simulated
+from tests.sim.stack_project import Project, changes, simulated
 
 AWAITED = {"migrate": {"condition": "service_completed_successfully"}}
-KEEP = {"x-skep": {"rollback": "keep"}}
+ONCE = {"restart_policy": {"condition": "none"}}
+ANCHOR = {"update_config": {"failure_action": "rollback"}}
 
 
 class Migration:
@@ -47,11 +49,20 @@ class Migration:
     def node(self) -> SimNode:
         return self.project.swarm.nodes[self.services.named("shop_migrate").tasks[-1].node_id]
 
+    @property
+    def container(self) -> dict[str, Any]:
+        return dict(self.services.named("shop_migrate").spec["TaskTemplate"]["ContainerSpec"])
+
     def update(self, **container: Any) -> None:
         live = self.services.named("shop_migrate")
         template = live.spec["TaskTemplate"]
         changed = template | {"ContainerSpec": template["ContainerSpec"] | container}
         self.services.update(live.name, live.version, live.spec | {"TaskTemplate": changed})
+
+
+def give_images_checks(project: Project) -> None:
+    hosts = (node.host for node in project.swarm.nodes.values())
+    project.swarm.kernel.checked_images.update(_image_id(host, name) for host in hosts for name in ("web:1", "web:2"))
 
 
 async def drain(job: Migration) -> None:
@@ -79,7 +90,7 @@ async def stop_and_start(job: Migration) -> None:
 @pytest.mark.parametrize("event", [drain, lose_node, remove_service, stop_and_start])
 def test_a_failed_job_waits_for_a_deploy(event: Callable[[Migration], Awaitable[None]], is_rolled_back: bool) -> None:
     async def body(project: Project) -> None:
-        job = Migration(project, **KEEP)
+        job = Migration(project)
         await job.release("web:1")
         await job.release("web:2", "exit 1")
         if is_rolled_back:
@@ -118,7 +129,7 @@ async def test_no_repair_of_drift_runs_a_failed_job(project: Project) -> None:
 
 @simulated
 async def test_a_rollback_ends_the_attempts_of_a_restart_policy(project: Project) -> None:
-    job = Migration(project, restart="on-failure", **KEEP)
+    job = Migration(project, restart="on-failure")
     await job.release("web:1")
     await job.release("web:2", "exit 1")
     attempts = await job.roll_back()
@@ -131,7 +142,7 @@ async def test_a_rollback_ends_the_attempts_of_a_restart_policy(project: Project
 
 @simulated
 async def test_a_job_that_found_no_node_does_not_start_after_the_rollback(project: Project) -> None:
-    job = Migration(project, deploy={"placement": {"constraints": ["node.role==worker"]}}, **KEEP)
+    job = Migration(project, deploy={"placement": {"constraints": ["node.role==worker"]}})
     await job.release("web:1")
     worker = job.node
     await drain(job)
@@ -142,3 +153,93 @@ async def test_a_job_that_found_no_node_does_not_start_after_the_rollback(projec
     assert await job.runs() == ["web:1"]
     assert await job.release("web:2") == ["web:1", "web:2"]
     await project.settle()
+
+
+@pytest.mark.parametrize("command", ["exit 0", "exit 1"])
+def test_swarm_rolls_no_job_back_and_a_rollback_leaves_it(command: str) -> None:
+    async def body(project: Project) -> None:
+        job = Migration(project, deploy=ANCHOR)
+        await job.release("web:1")
+        assert await job.release("web:2", command) == ["web:1", "web:2"]
+        assert await job.roll_back() == ["web:1", "web:2"]
+        assert unaliased(job.services.named("shop_web").image) == "web:1"
+        assert (await project.core.status.view(SHOP)).converged
+
+    simulated(body)()
+
+
+@simulated
+async def test_a_take_over_changes_no_job_and_its_next_run_is_safe(project: Project) -> None:
+    job = Migration(project, deploy=ANCHOR)
+    await project.deploy_with_docker()
+    docker = job.services.named("shop_migrate").spec
+    await project.send(adopt=True)
+    assert await job.runs() == ["web:1"]
+    assert job.services.named("shop_migrate").spec["UpdateConfig"] == docker["UpdateConfig"]
+    assert await job.release("web:2") == ["web:1", "web:2"]
+    assert job.services.named("shop_migrate").spec["UpdateConfig"]["FailureAction"] == "pause"
+    assert not changes(await project.send())
+
+
+@simulated
+async def test_a_rollback_brings_back_no_job_that_was_pruned(project: Project) -> None:
+    job = Migration(project)
+    await job.release("web:1")
+    del project.file["services"]["migrate"], project.web["depends_on"]
+    project.web["image"] = "web:2"
+    await project.send(prune=True)
+    await project.settle()
+    plan = (await project.core.commands.rollback(SHOP, None, Caller("ann"))).stack
+    await project.settle()
+    assert plan is not None
+    assert "these jobs have left the stack, and do not run again: migrate" in plan.notes
+    assert job.services.find("shop_migrate") is None
+
+
+@pytest.mark.parametrize("command", ["exit 0", "exit 1"])
+def test_a_service_that_has_completed_is_a_job_although_none_awaits_it(command: str) -> None:
+    async def body(project: Project) -> None:
+        job = Migration(project, restart="on-failure:1")
+        del project.web["depends_on"]
+        await job.release("web:1")
+        before = await job.release("web:2", command)
+        assert await job.roll_back() == before
+        assert unaliased(job.services.named("shop_web").image) == "web:1"
+
+    simulated(body)()
+
+
+@pytest.mark.parametrize(
+    ("keys", "condition", "test"),
+    [
+        ({}, "service_completed_successfully", ["NONE"]),
+        ({"deploy": ONCE}, "service_started", ["NONE"]),
+        ({"healthcheck": {"test": ["CMD", "own"]}}, "service_completed_successfully", ["CMD", "own"]),
+        ({"deploy": ONCE}, "service_healthy", None),
+        ({"deploy": ONCE, "x-skep": {"rollback": "restore"}}, "service_started", None),
+    ],
+)
+def test_a_job_gets_no_check_that_its_service_does_not_write(
+    keys: dict[str, Any], condition: str, test: list[str] | None
+) -> None:
+    async def body(project: Project) -> None:
+        job = Migration(project, **keys)
+        project.web["depends_on"] = {"migrate": {"condition": condition}}
+        give_images_checks(project)
+        await job.release("web:1")
+        assert job.container.get("Healthcheck", {}).get("Test") == test
+
+    simulated(body)()
+
+
+@simulated
+async def test_a_completed_job_loses_its_images_check_only_when_it_runs(project: Project) -> None:
+    job = Migration(project)
+    give_images_checks(project)
+    await project.deploy_with_docker()
+    await project.send(adopt=True)
+    assert (await job.runs(), job.container.get("Healthcheck")) == (["web:1"], None)
+    assert (await job.release("web:2"), job.container["Healthcheck"]) == (["web:1", "web:2"], {"Test": ["NONE"]})
+    job.file["deploy"] = {"labels": {"a": "b"}}
+    assert await job.release("web:2") == ["web:1", "web:2"]
+    assert not changes(await project.send())

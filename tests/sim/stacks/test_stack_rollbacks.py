@@ -109,7 +109,7 @@ async def test_a_rollback_neither_retries_nor_removes_a_kept_job_that_failed(p: 
     p.file["services"]["migrate"], p.web["image"] = migrate, "web:2"
     await p.send(rollback_on_failure=True)
     await p.sim.clock.sleep(300)
-    assert (runs(p), image(p, "web"), (await p.core.status.view(SHOP)).converged) == (1, "web:1", False)
+    assert (runs(p), image(p, "web"), (await p.core.status.view(SHOP)).converged) == (1, "web:1", True)
 
 
 @pytest.mark.slow

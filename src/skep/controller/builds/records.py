@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.topology import unplaced
+from skep.controller.repository import stack_jobs
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
@@ -156,7 +157,8 @@ def _declared_images(stack: SpecDocument) -> dict[str, str]:
     """The services' images. A job's build counts as other services run it, since a rollback may have kept the job."""
     services = stack_of(stack.spec).contents.services
     images = {service.name: service_spec.image_of(service.body) for service in services}
-    restored = (images[service.name] for service in services if service.options.rollback != "keep")
+    kept = {service.name for service in services if stack_jobs.is_kept(service.name, service, stack.history)}
+    restored = (image for service, image in images.items() if service not in kept)
     by_repository = {image.rpartition(":")[0]: image for image in restored}
     jobs = (service.name for service in services if is_one_shot(service.body, service.options))
     return images | {job: by_repository.get(images[job].rpartition(":")[0], images[job]) for job in jobs}

@@ -204,7 +204,7 @@ class StackKind(KindHandler):
     async def retried(self, document: SpecDocument) -> Update:
         spec, deploy = retried(document)
         await self.requests.admit_retry(spec, deploy)
-        if current_deploy(document).undoes_if_safe and spec.contents.defaults.rolls_back_if_safe:
+        if current_deploy(document).undoes_if_safe:
             deploy = Deploy(undoes_if_safe=True)
         if jobs := current_deploy(document).abandoned_jobs:
             deploy = (deploy or Deploy()).leaving(jobs)

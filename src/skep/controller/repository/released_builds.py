@@ -7,10 +7,10 @@ Services go by their short names.
 
 from collections.abc import Sequence
 
+from skep.controller.repository import stack_jobs
 from skep.controller.repository.stack_history import left_generations, service_differs, since_deletion, stack_of
 from skep.model import build_record
 from skep.model.builds import is_build
-from skep.model.service_roles import is_one_shot
 from skep.model.spec import StackSpec
 from skep.model.state import Deploy, Revision
 from skep.planner.render.service_spec import image_of
@@ -91,11 +91,9 @@ def _last_pin(service: str, history: Sequence[Revision]) -> str:
 
 
 def _kept_jobs(history: Sequence[Revision]) -> set[str]:
-    """The first revision's jobs with `rollback: keep`. Only earlier ones may show that a service is awaited."""
-    known = {name for revision in history for name in stack_of(revision.spec).contents.awaited}
-    known.update(job for revision in history for job in deploy_of(revision).abandoned_jobs)
-    kept = (service for service in stack_of(history[0].spec).contents.services if service.options.rollback == "keep")
-    return {service.name for service in kept if service.name in known or is_one_shot(service.body, service.options)}
+    """The first revision's jobs, which a rollback leaves as they are."""
+    services = stack_of(history[0].spec).contents.services
+    return {service.name for service in services if stack_jobs.is_job(service.name, service, history)}
 
 
 def live_history(document: SpecDocument) -> Sequence[Revision]:

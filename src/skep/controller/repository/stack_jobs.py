@@ -6,10 +6,11 @@ Services go by their short names.
 
 from collections.abc import Sequence
 
+from skep.controller.repository.revisions import revision_at
 from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.model.service_roles import is_one_shot, may_complete
 from skep.model.stack import StackOrigin, StackService
-from skep.model.state import Revision
+from skep.model.state import Record, Revision
 from skep.store.documents import SpecDocument, readable
 
 
@@ -25,6 +26,12 @@ def is_job(name: str, service: StackService | StackOrigin, history: Sequence[Rev
 def is_kept(name: str, service: StackService | StackOrigin, history: Sequence[Revision]) -> bool:
     """Whether a rollback leaves the service as it is: because its `rollback` says so, or else because it is a job."""
     return service.options.rollback == "keep" or is_job(name, service, history)
+
+
+def has_completed_since(target: Revision, workload: SpecDocument, record: Record) -> bool:
+    """Whether the service has completed since this revision of its stack. That shows a job with any restart policy."""
+    completed = revision_at(workload.history, record.completed_in)
+    return bool(record.ledger.completed) or (completed is not None and completed.when_s >= target.when_s)
 
 
 def _jobs_in(revision: Revision) -> set[str]:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from skep.controller.off_loop import compute_off_loop
+from skep.controller.repository import stack_jobs
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, stack_of
 from skep.controller.repository.workload_index import stack_term
@@ -33,10 +34,11 @@ def workload_key(stack: str, service: str) -> Key:
     return Key(Kind.WORKLOAD, f"{stack}_{service}")
 
 
-def is_kept(workload: SpecDocument) -> bool:
+def is_kept(workload: SpecDocument, stack: SpecDocument) -> bool:
     """Whether a rollback of its stack leaves this workload as it is."""
     spec = None if workload.removed or workload.fault else spec_of(workload.spec)
-    return isinstance(spec, WorkloadSpec) and spec.stack is not None and spec.stack.options.rollback == "keep"
+    origin = spec.stack if isinstance(spec, WorkloadSpec) else None
+    return origin is not None and stack_jobs.is_kept(origin.service, origin, stack.history)
 
 
 class OwnedWorkloads:
@@ -69,7 +71,7 @@ class OwnedWorkloads:
             assert isinstance(spec, WorkloadSpec)
             generation = stored.owner.generation if stored and stored.owner else 0
             failure = stored.owner.failure if stored and stored.owner and generation == stack.generation else ""
-            if stored and current_deploy(stack).may_keep(name) and is_kept(stored):
+            if stored and current_deploy(stack).may_keep(name) and is_kept(stored, stack):
                 generation = stack.generation  # Writing it again would retry a failed job.
             facts.append(
                 ServiceFacts(

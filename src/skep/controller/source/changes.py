@@ -99,8 +99,7 @@ class StackChanges:
             raise _MissingImagesError([replace(fault, file=stack.file) for fault in missing])
         orphans = survey.orphans() if self.prune else []
         losses = await self._losses(survey, orphans) if orphans else []
-        always_rolls_back = not stack.spec.contents.defaults.rolls_back_if_safe
-        spec = replace(stack.spec, rollback_on_failure=always_rolls_back, prune=bool(orphans) and not losses)
+        spec = replace(stack.spec, prune=bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
         file = SourceFile(stack.file, request_text(spec))
         return CheckedStack(spec.name, stack.mark, file, notes)

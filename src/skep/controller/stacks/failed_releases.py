@@ -16,7 +16,7 @@ from skep.model.engine import Task
 from skep.model.images import same_image, unaliased
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, ServiceImage
-from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle, rollback_obstacle
+from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, readable, spec_of
@@ -50,14 +50,13 @@ def _revisions_since(document: SpecDocument, last: Revision | None) -> list[Revi
     return list(takewhile(lambda revision: revision is not last and not revision.removed, readable(document.history)))
 
 
-def asks_for_rollback(document: SpecDocument, *, has_trial: bool) -> bool:
+def asks_for_rollback(document: SpecDocument) -> bool:
     """Whether a failure of the stack's deploy is rolled back, unless it has an obstacle. A rollback never is."""
     spec = stack_of(document.spec)
     deploy = current_deploy(document)
     if document.removed or deploy.succeeded or deploy.restores:
         return False
-    is_covered = has_trial or spec.contents.defaults.rolls_back_if_safe
-    return spec.rollback_on_failure or (deploy.undoes_if_safe and is_covered)
+    return spec.rollback_on_failure or deploy.undoes_if_safe
 
 
 def obstacle_of(
@@ -69,11 +68,7 @@ def obstacle_of(
         return decided
     if not good_releases(document):
         return NO_SUCCESS
-    if spec.rollback_on_failure:
-        return ""
-    if spec.contents.defaults.rolls_back_if_safe:
-        return data_obstacle(release, _reach(document, services, records))
-    return rollback_obstacle(release)
+    return "" if spec.rollback_on_failure else data_obstacle(release, _reach(document, services, records))
 
 
 def _reach(document: SpecDocument, services: Sequence[ServiceFacts], records: Mapping[str, Record]) -> Reach:

@@ -429,7 +429,7 @@ class StackReconciler:
             conditions=_conditions_of(document, record),
         )
         has_trial = self._trials.applies(document)
-        is_asked = asks_for_rollback(document, has_trial=has_trial)
+        is_asked = asks_for_rollback(document)
         if not (has_trial or is_asked):
             return facts
         release = release_of(document, cluster, await self._images(document))
@@ -582,14 +582,15 @@ class StackReconciler:
         spec = stack_of(document.spec)
         target = next(iter(good_releases(document)), None)
         failed = current_deploy(document)
-        is_asked = asks_for_rollback(document, has_trial=self._trials.applies(document))
-        if not is_asked or facts.cannot_undo or failed.blameless:
+        if not asks_for_rollback(document) or facts.cannot_undo or failed.blameless:
             return False
         if document.paused or target is None:
             return False
         if not differs(target, document, await self._images(document)):
             return False
-        earlier, deploy = restored(document, target, await self.owned.of(spec.name))
+        owned = await self.owned.of(spec.name)
+        records = {name: await self._records.peek(workload.key) for name, workload in owned.items()}
+        earlier, deploy = restored(document, target, owned, records)
         if obstacle := await self._workloads.rollback_obstacle(document, earlier, deploy):
             await self._catalog.set_deploy(document, replace(failed, cannot_undo=obstacle), self._records.term)
             return True
@@ -604,7 +605,7 @@ class StackReconciler:
 
     async def _restore_specs(self, document: SpecDocument, facts: StackFacts, plan: StackPlan) -> bool:
         """Give a failed service the spec that all its containers still run. Returns whether there was one."""
-        if document.paused or not stack_of(document.spec).contents.defaults.restores_serving_specs:
+        if document.paused:
             return False
         owned = await self.owned.of(document.key.name)
         taken_over = deployed_elsewhere(facts)

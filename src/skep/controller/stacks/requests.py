@@ -156,7 +156,9 @@ class StackRequests:
         before = await self.catalog.get(spec.key)
         names = jobs_to_leave(spec, before, await self._sent_builds(spec.name, options))
         owned = await OwnedWorkloads(self.catalog).of(spec.name) if names else {}
-        jobs = {name: workload for name, workload in owned.items() if name in names and is_kept(workload)}
+        jobs = {
+            name: workload for name, workload in owned.items() if name in names and before and is_kept(workload, before)
+        }
         if before and jobs:
             spec = with_jobs_left(spec, before, jobs)
         survey = await self.surveyor.survey(spec, cluster, request)
@@ -203,7 +205,9 @@ class StackRequests:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
-        spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
+        owned = await OwnedWorkloads(self.catalog).of(document.key.name)
+        records = {name: await self.services.observations.record(workload.key) for name, workload in owned.items()}
+        spec, deploy = restored(document, target, owned, records)
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         missing = await self.services.images.builds.faults(spec)
         losses = await self.risks.judge_rollback(survey)
@@ -557,7 +561,7 @@ class StackRequests:
             if one.name in changed
             and (one.restart.is_one_shot or (await self.services.observations.record(one.key)).ledger.completed)
         ]
-        advice = "To exempt one, deploy it with `x-skep: {rollback: keep}`"
+        advice = "To exempt one, deploy it without `rollback: restore`"
         return [f"the rollback runs these jobs again: {', '.join(jobs)}. {advice}"] if jobs else []
 
     async def _object_plans(

@@ -5,13 +5,15 @@ file of revision 3, but still ran as an orphan. Revision 4 declares it again, wi
 neither remove `cache` nor keep the new image. So each deploy stores the orphaned or adopted services that it takes
 over, as it found them. They are called *displaced*.
 
-Three things do not go back, since that could harm data: jobs with `rollback: keep`, the backup policies, and `unsaved`,
-which guards a database outside a volume.
+Three things do not go back, since that could harm data: jobs and other services with `rollback: keep`, the backup
+policies, and `unsaved`, which guards a database outside a volume.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.controller.repository import stack_jobs
+from skep.controller.repository.revisions import revision_at
 from skep.controller.repository.stack_history import current_deploy, left_generations, stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
@@ -23,7 +25,7 @@ from skep.model.folder import BUILDS_FILE
 from skep.model.json import object_at
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackService
+from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackOrigin, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
 from skep.model.views import ServicePlanView
 from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
@@ -65,10 +67,12 @@ def displaced(survey: StackSurvey, wanted: WorkloadSpec, record: Record) -> Disp
     return Displaced(name, to_json(found), ServiceImage(name, image_of(body), image.reference, "", image.platforms))
 
 
-def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecDocument]) -> tuple[StackSpec, Deploy]:
+def restored(
+    document: SpecDocument, target: Revision, owned: Mapping[str, SpecDocument], records: Mapping[str, Record]
+) -> tuple[StackSpec, Deploy]:
     """The spec and deploy that return to a revision. They remove only the services that were added since.
 
-    `owned` are the stack's workloads, by service.
+    `owned` are the stack's workloads, and `records` their records, by service.
     """
     spec = stack_of(target.spec)
     running = {name: one for name, one in owned.items() if not (one.removed or one.fault)}
@@ -79,14 +83,17 @@ def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecD
             services[one.service] = _service_of(one.workload)
             if one.image:
                 images[one.service] = one.image
-    kept = {name: workload for name, workload in running.items() if is_kept(workload)}
-    images = {name: image for name, image in images.items() if name not in kept}
+    completed = {name for name, one in running.items() if _is_completed_job(target, one, records[name])}
+    kept = {name: one for name, one in running.items() if name in completed or is_kept(one, document)}
+    pruned = _pruned_jobs(document, services, running.keys())
+    services = _without_services(services, pruned)
+    images = {name: image for name, image in images.items() if name not in {*kept, *pruned}}
     contents = replace(spec.contents, services=with_kept_services(services, kept))
     contents = with_objects(contents, contents_of(document.history))
     contents = _with_current_guards(contents, stack_of(document.spec).contents)
     spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
     note = data_note(spec.name, spec.contents.backup, document.history, target.generation)
-    jobs = _kept_jobs(document, running)
+    jobs = tuple(sorted({*_kept_jobs(document, running), *completed}))
     return spec, Deploy(restores=target.generation, images=tuple(images.values()), data_note=note, kept_jobs=jobs)
 
 
@@ -102,14 +109,35 @@ def with_kept_services(
 
 
 def _kept_jobs(document: SpecDocument, running: Mapping[str, SpecDocument]) -> tuple[str, ...]:
-    """The jobs with `rollback: keep` whose result does not count for a rollback."""
-    if not stack_of(document.spec).contents.defaults.keeps_jobs:
-        return ()
-    awaited = {name for contents in contents_of(document.history) for name in contents.awaited}
-    awaited.update(current_deploy(document).abandoned_jobs)
-    kept = {name: spec_of(workload.spec) for name, workload in running.items() if is_kept(workload)}
-    one_shots = {name for name, spec in kept.items() if isinstance(spec, WorkloadSpec) and spec.restart.is_one_shot}
-    return tuple(sorted(kept.keys() & (awaited | one_shots)))
+    """The jobs that a rollback keeps, and whose results do not count for it."""
+    kept = {name: _origin(workload) for name, workload in running.items() if is_kept(workload, document)}
+    return tuple(sorted(name for name, origin in kept.items() if stack_jobs.is_job(name, origin, document.history)))
+
+
+def _is_completed_job(target: Revision, workload: SpecDocument, record: Record) -> bool:
+    """Whether only its completion shows that a service is a job, as with the restart policy `on-failure`."""
+    return not _origin(workload).options.rollback and stack_jobs.has_completed_since(target, workload, record)
+
+
+def _pruned_jobs(document: SpecDocument, services: Mapping[str, StackService], running: Collection[str]) -> list[str]:
+    """The jobs among the target's `services` that have left the stack since. To bring one back would run it."""
+    gone = (service for name, service in services.items() if name not in running)
+    return [service.name for service in gone if stack_jobs.is_job(service.name, service, document.history)]
+
+
+def _without_services(services: Mapping[str, StackService], names: Sequence[str]) -> dict[str, StackService]:
+    """The other services, which take over the dependencies of those."""
+    others = dict(services)
+    for name in names:
+        needs = others.pop(name).depends_on
+        others = {other: _independent_of(name, needs, service) for other, service in others.items()}
+    return others
+
+
+def _origin(workload: SpecDocument) -> StackOrigin:
+    spec = spec_of(workload.spec)
+    assert isinstance(spec, WorkloadSpec)
+    return origin_of(spec)
 
 
 def rollback_remarks(survey: StackSurvey) -> Iterator[Remark]:
@@ -122,6 +150,10 @@ def rollback_remarks(survey: StackSurvey) -> Iterator[Remark]:
         yield Remark.warning(f"this brings back generation {rollback.restores}, which an earlier rollback has left")
     if rollback.kept_jobs:
         yield Remark(f"these jobs stay as they are, and do not run again: {', '.join(rollback.kept_jobs)}")
+    target = revision_at(readable(before.history), rollback.restores)
+    declared = {service.name for service in stack_of(target.spec).contents.services} if target else set()
+    if pruned := sorted(declared.difference(service.name for service in survey.spec.contents.services)):
+        yield Remark(f"these jobs have left the stack, and do not run again: {', '.join(pruned)}")
 
 
 def recorded_build_remarks(survey: StackSurvey) -> Iterator[Remark]:

@@ -98,7 +98,7 @@ class StackSurvey:
     def kept(self) -> list[str]:
         """The names of the services that a rollback leaves as they are, or of the abandoned jobs."""
         stored = (self.own_workload(one.name) for one in self.workloads if self.rollback or self.leaves(one.name))
-        return [one.key.name for one in stored if one and is_kept(one)]
+        return [one.key.name for one in stored if one and self.before and is_kept(one, self.before)]
 
     def own_workload(self, name: str) -> SpecDocument | None:
         """The stack's workload of this name, unless it is being deleted."""

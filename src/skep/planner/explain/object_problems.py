@@ -264,7 +264,9 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         stated.keys() & {"Orphaned", "JobsUndone", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}
     ):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
-    for reason in sorted(stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns"}):
+    for reason in sorted(
+        stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns", "UnnamedBroker"}
+    ):
         # The advice about a rollback's data depends on whether the old version works, so it waits for that.
         if reason != "DataNotRolledBack" or "RollingBack" not in stated:
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])

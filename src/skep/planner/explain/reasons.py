@@ -264,7 +264,8 @@ SIDE_RULES = {
     "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
     "NotApplied": Rule(NEVER, "a network or volume differs from the stack file", next=""),
     "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),
-    "Unrepaired": Rule(NEVER, "it has completed, and was changed outside skep", next=""),
+    "Unrepaired": Rule(NEVER, "it runs only once, and was changed outside skep", next=""),
+    "UnnamedBroker": Rule(AT_ONCE, "its queues depend on a host name that its stack file lacks", next=""),
     "ScaledToZero": Rule(NEVER, "another tool has scaled it to 0", next=""),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
     "ImageMissing": Rule(

@@ -46,7 +46,7 @@ def choose_images(
             return "set" if is_as_it_ran else "folder"
         if not is_as_it_ran and before.choices.get(written.name) == "folder":
             return asked or "folder"
-    return asked or written.contents.defaults.rebuild_images
+    return asked or "set"
 
 
 def as_it_ran(stack: StackSpec, ran: Mapping[str, str]) -> StackSpec:

@@ -116,40 +116,5 @@ def _keeps_data(mount: Mount) -> bool:
     return bool(mount.source) and not (mount.read_only or mount.disposable or NO_DATA.fullmatch(mount.source))
 
 
-def rollback_obstacle(release: Release) -> str:
-    """Like `data_obstacle`, for an install under the old defaults.
-
-    That rolls back only services that have no volume, and whose result a domain shows.
-    """
-    if not release.before:
-        return NO_SUCCESS
-    changed = {name: release.versions(name) for name in release.changes()}
-    if not changed:
-        return "the deploy has changed no service"
-    for name, versions in changed.items():
-        if any(map(_is_job, versions)):
-            return f"the job {name} may have changed data"
-    for name, versions in changed.items():
-        if any(map(_has_volume, versions)):
-            return f"{name} has changed, and has a volume"
-    for name, versions in changed.items():
-        if not origin_of(versions[0]).options.domains:
-            return f"{name} has changed, and has no domain"
-    return _removal_obstacle(release)
-
-
-def _removal_obstacle(release: Release) -> str:
-    """Name a service that a rollback must not bring back. Another stack may have its data by now."""
-    for name in sorted(release.before.keys() - release.since[0].keys()):
-        if _is_job(release.before[name]) or _has_volume(release.before[name]):
-            return f"{name} {_REMOVED}"
-    return ""
-
-
 def _is_job(spec: WorkloadSpec) -> bool:
     return with_restart(spec).restart.is_one_shot or bool(spec.schedule)
-
-
-def _has_volume(spec: WorkloadSpec) -> bool:
-    """Whether the service mounts a volume, or a host's folder that it may write to."""
-    return any(mount.type == "volume" or (mount.type != "tmpfs" and not mount.read_only) for mount in spec.mounts)

@@ -11,10 +11,10 @@ from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, workloads_in
 from skep.cli.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, value_at
 from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import StackSpec
-from skep.model.stack import StackContents
+from skep.model.stack import IMAGE_LABEL, StackContents
 from skep.planner.holds.notes import declared_replicas, find_blackout, outage_note, specs_of
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.clashes import warnings_among
@@ -212,10 +212,14 @@ def _expected_builds(stack: FolderStack, found: Comparison, options: StackOption
 
 
 def _with_next_images(stack: FolderStack, builds: Sequence[ServiceBuild]) -> FolderStack:
-    """The stack as it would be after these builds. It serves only for a plan."""
-    images = {build.service: build.next_image for build in builds}
+    """The stack as it would be after these builds. It serves only for a plan.
+
+    A service may also run another one's build, as the job of `release` does.
+    """
+    images = {build.image: build.next_image for build in builds}
     contents = stack.spec.contents
-    services = tuple(one.with_image(images[one.name]) if one.name in images else one for one in contents.services)
+    named = ((service, str(value_at(service.body, "Labels", IMAGE_LABEL))) for service in contents.services)
+    services = tuple(service.with_image(images[image]) if image in images else service for service, image in named)
     return replace(stack, spec=replace(stack.spec, contents=replace(contents, services=services)))
 
 

@@ -237,6 +237,7 @@ class StackServices:
         spec = workload.spec
         engine = workload.engine
         record = await self._pin(document, _with_ownership(record), workload)
+        record = replace(record, completed_in=record.observed_generation) if record.ledger.completed else record
         image = PinnedImage(pinned(record, spec.image), record.platforms)
         service = stack_service.desired_spec(spec, image)
         names, missing = await look_up_names(engine, *stack_service.references(service))
@@ -281,12 +282,9 @@ class StackServices:
             login=self._hash(await self.mark_of_login(image.reference)),
             released=released_fields(document, record, spec),
         )
-        if stack and _is_unfinished(workload, deploy) and stack_jobs.is_left_behind(stack, document):
-            deploy = replace(deploy, is_shelved=True)
-            hold = hold or ("" if deploy.delivered or deploy.settled else SHELVED)
+        deploy = replace(deploy, is_shelved=_is_shelved(workload, deploy, document, stack))
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
-        is_awaited_now = workload.is_awaited and spec.restart.may_complete and _is_deploying(stack)
-        desired = replace(desired, awaited=is_awaited_now or deploy.is_shelved)
+        desired = _for_job(desired, workload, deploy, stack)
         actuator = StackServiceActuator(
             workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
         )
@@ -352,10 +350,22 @@ def _with_role(workload: ServiceWorkload, document: SpecDocument, stack: SpecDoc
     )
 
 
-def _is_unfinished(workload: ServiceWorkload, deploy: ServiceDeploy) -> bool:
-    """Whether the service is a job that Swarm may still start. Without a restart policy, it starts only once."""
+def _is_shelved(
+    workload: ServiceWorkload, deploy: ServiceDeploy, document: SpecDocument, stack: SpecDocument | None
+) -> bool:
+    """Whether a rollback has left a job that Swarm may still start. Without a restart policy, it starts only once."""
     has_had_its_run = deploy.settled and workload.spec.restart.policy == "none"
-    return workload.is_spent and not (workload.completed_of or has_had_its_run)
+    is_unfinished = workload.is_spent and not (workload.completed_of or has_had_its_run)
+    return is_unfinished and stack is not None and stack_jobs.is_left_behind(stack, document)
+
+
+def _for_job(desired: Desired, workload: ServiceWorkload, deploy: ServiceDeploy, stack: SpecDocument | None) -> Desired:
+    """Watch a job whose exit matters, and hold a shelved one whose spec has not reached the Swarm."""
+    is_awaited = workload.is_awaited and workload.spec.restart.may_complete and _is_deploying(stack)
+    is_unsent = deploy.is_shelved and not (deploy.delivered or deploy.settled)
+    return replace(
+        desired, awaited=is_awaited or deploy.is_shelved, hold=desired.hold or (SHELVED if is_unsent else "")
+    )
 
 
 def _is_deploying(stack: SpecDocument | None) -> bool:
