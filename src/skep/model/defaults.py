@@ -16,9 +16,6 @@ from skep.model.errors import Fault, InvalidError, did_you_mean
 DefaultsName = Literal["", "0.6"]
 """The release that has introduced the defaults. The old ones have no name, so they are never written."""
 
-RebuildImages = Literal["set", "folder"]
-"""Whose images and services a rebuild starts: those that ran at the backup, or those of the stack files."""
-
 SWITCH_COMMAND = "skep install --new-defaults"
 
 

@@ -2,12 +2,15 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 from skep.model.backup_sets import BackupSet
-from skep.model.defaults import RebuildImages
 from skep.model.spec import StackSpec
 from skep.model.stack_records import NamedRecord
 from skep.model.state import ServiceImage
+
+RebuildImages = Literal["set", "folder"]
+"""Whose images and services a rebuild starts: those that ran at the backup, or those of the stack files."""
 
 
 @dataclass(frozen=True, slots=True)

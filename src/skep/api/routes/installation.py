@@ -15,10 +15,10 @@ from skep.api.routes.files import Large
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
-from skep.model.defaults import DefaultsName, RebuildImages
+from skep.model.defaults import DefaultsName
 from skep.model.errors import RefusedError
 from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
-from skep.model.rebuild import RebuildBuildsView, RebuildRequest, RebuildView
+from skep.model.rebuild import RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
 from skep.model.spec import StackSpec
 from skep.specs.parse import parse
 

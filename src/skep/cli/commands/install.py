@@ -38,8 +38,9 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
 from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
-from skep.model.defaults import NEW_DEFAULTS, RebuildImages
+from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError
+from skep.model.rebuild import RebuildImages
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.build_records import Purpose
 from skep.planner.installation.survey import Consent
@@ -75,7 +76,7 @@ def install(
     folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
     repeated. Exits 1 if a step fails, or if a host was skipped. Once a [source] has synced, it deploys no stack.
 
-    A failed release exits 1. The new defaults roll it back, unless a job ran or a changed service writes a volume.
+    A failed release exits 1. skep rolls it back, unless a job ran or a changed service writes a volume.
     The last lines say whether each domain answers. A new one that still lacks its DNS record is no failure.
 
     A service with `build:` and no `image` is built on one host, if it has never been built. --build builds it again.

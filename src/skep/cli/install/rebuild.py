@@ -19,10 +19,10 @@ from skep.cli.responses import RebuildBuildsView, RebuildView
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Console, LackingBuildsError
 from skep.model.build_record import Records
-from skep.model.defaults import RebuildImages
 from skep.model.engine import Node
 from skep.model.errors import did_you_mean
 from skep.model.installation import HostState
+from skep.model.rebuild import RebuildImages
 from skep.model.stack_records import by_name
 from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data

@@ -21,9 +21,8 @@ from skep.controller.repository.stack_history import current_deploy, policy_of, 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.volume_pins import Pins
 from skep.model.backup_sets import BackupSet
-from skep.model.defaults import RebuildImages
 from skep.model.errors import RefusedError
-from skep.model.rebuild import Fill, Rebuild, RebuildBuildsView, RebuildRequest, RebuildView
+from skep.model.rebuild import Fill, Rebuild, RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
 from skep.model.restic import JobFailure
 from skep.model.sets import StackTransferKind
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec

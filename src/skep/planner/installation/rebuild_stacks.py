@@ -11,10 +11,9 @@ from dataclasses import replace
 
 from skep.model.backup_sets import BackupSet
 from skep.model.builds import readable
-from skep.model.defaults import RebuildImages
 from skep.model.errors import RefusedError
 from skep.model.images import is_of_tag
-from skep.model.rebuild import Rebuild
+from skep.model.rebuild import Rebuild, RebuildImages
 from skep.model.restic import Listing
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackService
