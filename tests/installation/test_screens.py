@@ -120,7 +120,8 @@ def test_a_rebuild_ends_with_its_losses_and_the_way_on(tmp_path: Path) -> None:
     with screen_site(tmp_path) as site:
         site.admin.restic.repositories[REPOSITORY.url] = repository
         site.admin.restic.numbers = count(10**6)
-        site.admin.write("wiki", top={"volumes": {"pages": {}}}, web={"image": "web:1", "volumes": ["pages:/pages"]})
+        unsaved = {"x-skep": {"backup": False}, "volumes": {"pages": {}}}
+        site.admin.write("wiki", top=unsaved, web={"image": "web:1", "volumes": ["pages:/pages"]})
         screen = shown("install", "--restore")
     gap = "volume wiki_pages of wiki_web: it has no backup policy"
     assert len(screen.lines) < 3 * LINES

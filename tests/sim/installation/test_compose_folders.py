@@ -58,10 +58,10 @@ def test_a_named_volume_does_not_give_way_to_configs(laptop: Laptop) -> None:
 def test_a_blocked_plan_has_its_warnings_but_no_notes(laptop: Laptop) -> None:
     laptop.write("shop", web=MOUNTING, top=KEY)
     laptop.install()
-    laptop.write("shop", web={**WEB, "volumes": ["./other:/data"], "ports": ["222:22"]}, top=KEY)
+    laptop.write("shop", web={**WEB, "volumes": ["./other:/data"], "ports": ["222:22"], "cpu_shares": 2}, top=KEY)
     plan = laptop.plan()
     assert "Blocked: " in plan
-    assert "Warning: " in plan
+    assert "only the limits of deploy.resources" in plan
     assert "Note: " not in plan
 
 

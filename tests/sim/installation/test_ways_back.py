@@ -27,7 +27,7 @@ class Migrating:
 
     def __init__(self, site: Site, *, has_backups: bool = True) -> None:
         self.site, self.laptop, self.sim = site, site.laptop, site.sim
-        self.top = {"volumes": {"data": {}}, "x-skep": {"backup": BACKUP} if has_backups else {}}
+        self.top = {"volumes": {"data": {}}, "x-skep": {"backup": BACKUP if has_backups else False}}
         self.sim.repositories[REPOSITORY.name] = REPOSITORY
         self.sim.receivers, self.sim.overview = (OPS,), True
         self.laptop.restart_server()
