@@ -368,7 +368,7 @@ def test_a_skipped_stack_stays_due_and_is_not_called_missing(
 def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(laptop: Laptop) -> None:
     volumes = {"data": {"x-skep": {"backup": {"to": "new"}}}}
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"]})
-    assert "volume shop_data is backed up to new only by `skep volume backup shop_data`" in laptop.plan()
+    assert "volume shop_data is backed up to new every day at 03:" in laptop.plan()
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
     heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "would fail" in heading and "cannot back up" in fault

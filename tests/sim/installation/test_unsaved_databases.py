@@ -105,6 +105,14 @@ def test_a_user_can_give_the_database_up(roads: Roads, way: str) -> None:
     assert (result.has_succeeded, roads.site.images()["web"]) == (True, "web:2"), result.told
 
 
+@pytest.mark.parametrize(("path", "is_exempt"), [("/app/db", False), ("/app", True), ("/app/db.sqlite3", True)])
+def test_a_listed_path_exempts_only_its_own_database(roads: Roads, path: str, is_exempt: bool) -> None:
+    roads.start(Road.INSTALL, shop("web:1"))
+    give_database(roads, "web:1")
+    result = roads.send(Road.INSTALL, shop("web:2", **{"x-skep": {"unsaved": [path]}}))
+    assert (result.has_succeeded, LOSS in result.told) == (is_exempt, not is_exempt), result.told
+
+
 def test_without_the_guard_a_known_database_warns(roads: Roads) -> None:
     roads.start(Road.INSTALL, shop("web:1", "warn"))
     give_database(roads, "web:1")

@@ -8,6 +8,7 @@ from skep.controller.repository.stack_history import policy_of, stack_of
 from skep.model.backup_policy import USUAL_KEEP, StackPolicy
 from skep.model.overview import ProblemView
 from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.views import DryRun
 from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, UPLOADS, Application, repository_of_a_lost_swarm, with_application
 from tests.sim.sets.test_before_release import ANN, backups, image, stated
@@ -190,6 +191,8 @@ def test_a_release_is_held_until_its_retry_allows_the_stop(cause: str) -> None:
         await app.send()
         assert "run `skep stack retry shop --wait`" in await stated(app, "DeployFailed", 300)
         assert tasks(app) == before
+        [plan] = await app.core.dry_runs.of_command(SHOP, DryRun("retry"))
+        assert "the backup before this release stops shop_db, shop_web" in str(plan.stack.notes)
 
         if "fails" in cause:
             hinder_freeze(app)

@@ -280,7 +280,11 @@ class StackRequests:
         else:
             await self.admit_resume(document)
         plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
-        return replace(plan.stack or StackPlanView(), remarks=tuple(cluster_remarks(survey, document)))
+        remarks = [*cluster_remarks(survey, document)]
+        last = current_deploy(document)
+        if is_retry and last.held and last.backup_stop and (stops := await self._needed_stops(survey)):
+            remarks.append(stop_warning(survey.site, spec.name, stops, spec.contents.services, is_asked=True))
+        return replace(plan.stack or StackPlanView(), remarks=tuple(remarks))
 
     async def outside_deploy(self, document: SpecDocument) -> Revision | None:
         """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""

@@ -88,9 +88,13 @@ class UsualBackups:
             repository = await self._last_used(survey, possible)
         if not repository:
             return None
-        is_known = earlier is not None or self.records.of(stack).last_good is not None
-        has_backups = is_known or await self._last_backup_s(survey, repository) != 0  # unknown ones count too
-        return usual_policy.implied_policy(stack, repository, self.clock.wall_s(), has_backups=has_backups)
+        now_s = self.clock.wall_s()
+        keeping_all = usual_policy.implied_policy(stack, repository, now_s, has_backups=True)
+        if earlier is not None or self.records.of(stack).last_good is not None:
+            return keeping_all
+        # The plan takes the size from this measurement, so a repository that hangs does not double the wait.
+        last_s, _ = await asyncio.gather(self._last_backup_s(survey, repository), self._size_bytes(survey, keeping_all))
+        return usual_policy.implied_policy(stack, repository, now_s) if last_s == 0 else keeping_all
 
     async def _last_used(self, survey: StackSurvey, repositories: Sequence[str]) -> str:
         """The repository with the stack's newest backup, or ""."""

@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from skep.model.databases import is_within
 from skep.model.errors import Fault
 from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Kind, Mount, WorkloadSpec
 from skep.model.volumes import NO_DATA, is_on_disk
+from skep.planner.volumes.live_containers import is_listed
 
 _OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")
 """Paths that any new host has too. Monitoring agents mount them."""
@@ -58,12 +58,6 @@ def is_path_with_data(mount: Mount) -> bool:
 
 def _may_have_data(path: str) -> bool:
     return not (NO_DATA.fullmatch(path) or _OF_HOST.fullmatch(path))
-
-
-def is_listed(spec: WorkloadSpec, path: str) -> bool:
-    """Whether the service's `unsaved` has this path of its containers, or a folder around it."""
-    listed = spec.stack.options.unsaved_paths if spec.stack else ()
-    return any(is_within(posixpath.normpath(path), folder) for folder in listed)
 
 
 def written_folders(specs: Iterable[WorkloadSpec]) -> Iterator[tuple[WorkloadSpec, HostFolder]]:

@@ -18,10 +18,11 @@ from skep.model.restic import Repository
 from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import Pin, backup_policies, is_on_disk
-from skep.planner.backups.host_folders import is_listed, is_path_with_data
+from skep.planner.backups.host_folders import is_path_with_data
 from skep.planner.backups.members import Exclusion, members_of, unsuited
 from skep.planner.builds import builds_in
 from skep.planner.stacks.objects import declared, external, references
+from skep.planner.volumes.live_containers import is_listed
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
 

@@ -90,6 +90,12 @@ def is_disposable(mounts: Iterable[Mount], path: str) -> bool:
     return any(mount.disposable and clean_path(mount.target) == clean_path(path) for mount in mounts)
 
 
+def is_listed(spec: WorkloadSpec, path: str) -> bool:
+    """Whether the workload's `unsaved` has this path of its containers, or a folder around it."""
+    listed = spec.stack.options.unsaved_paths if spec.stack else ()
+    return any(is_within(clean_path(path), folder) for folder in listed)
+
+
 def unsaved_of(spec: WorkloadSpec) -> Unsaved:
     """A workload's setting for a database outside its volumes. Only a stack's file can change it."""
     return spec.stack.options.unsaved if spec.stack else "warn"

@@ -21,7 +21,7 @@ from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.views import DrainEffectView
 from skep.planner.explain.object_problems import listing
-from skep.planner.volumes.live_containers import LiveContainer, is_disposable, is_kept, unsaved_of
+from skep.planner.volumes.live_containers import LiveContainer, is_disposable, is_kept, is_listed, unsaved_of
 from skep.planner.volumes.rescues import last_steps, rescue_steps, to_give_up
 from skep.planner.volumes.unsaved_databases import DatabaseFolder, database_folders
 
@@ -281,7 +281,7 @@ def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) ->
                 yield Risk(RiskKind.DATABASE_LOST, f"the rescue keeps one copy, and {other} loses {files.subject}")
         elif isinstance(files, UnsavedDatabases):
             yield from _database_risks(files, spec, is_replaced=is_replaced)
-        elif not is_disposable(spec.mounts, files.path):
+        elif not (is_disposable(spec.mounts, files.path) or is_listed(spec, files.path)):
             kind = RiskKind.ANONYMOUS_FILES_LOST if is_replaced and files.is_guarded else RiskKind.ANONYMOUS_FILES
             yield Risk(kind, files.note, names=(spec.name,))
     yield from (Risk(RiskKind.ANONYMOUS_FILES_UNCHECKED, text) for text in own.warnings)
@@ -290,6 +290,8 @@ def file_risks(report: MountReport, spec: WorkloadSpec, *, is_replaced: bool) ->
 def _database_risks(found: UnsavedDatabases, spec: WorkloadSpec, *, is_replaced: bool) -> Iterator[Risk]:
     """The risk of a service's databases, by the settings of its new spec. A deploy can thus give them up."""
     if all(is_disposable(spec.mounts, folder.target) for folder in found.folders):
+        return
+    if all(is_listed(spec, path) for folder in found.folders for path in folder.databases):
         return
     if is_replaced and found.has_guarded_volume:
         yield Risk(RiskKind.ANONYMOUS_FILES_LOST, found.note, names=(spec.name,))
