@@ -24,6 +24,7 @@ from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from skep.model.spec import Key
 from skep.model.views import Caller
+from skep.model.volume_views import VolumeRequest
 from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
 from tests.fakes import docker_hub
@@ -394,6 +395,8 @@ def test_a_release_waits_for_its_backup_unless_told_otherwise(laptop: Laptop) ->
 
     sim = laptop.project.sim
     sim.repositories[REPOSITORY.name] = REPOSITORY
+    node = next(iter(laptop.project.swarm.nodes))  # the Swarm lacks the secret, so an empty start needs consent
+    laptop.run(laptop.project.core.volumes.pin(VolumeRequest("shop_data", "ann", force=True), node))
     write("web:1")
     laptop.install()
     write("web:2")

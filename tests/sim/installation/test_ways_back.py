@@ -31,9 +31,9 @@ class Migrating:
         self.sim.repositories[REPOSITORY.name] = REPOSITORY
         self.sim.receivers, self.sim.overview = (OPS,), True
         self.laptop.restart_server()
+        self.in_loop(lambda: self.sim.world.restic.add_secret(site.swarm))
         self.release("1")
         [self.home] = [node.host for node in site.swarm.nodes.values() if "shop_data" in node.host.volumes]
-        self.in_loop(lambda: self.sim.world.restic.add_secret(site.swarm))
         self.write_row("first")
         respond = self.sim.url_probes.sites[site.url]
         self.sim.url_probes.sites[site.url] = lambda: 500 if self.is_mismatched() else respond()
