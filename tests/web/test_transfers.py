@@ -89,6 +89,7 @@ def test_an_old_copy_is_named_until_it_is_saved(page: Page, site: Site) -> None:
 
 def test_a_long_copy_shows_its_progress_and_only_an_admin_cancels_it(page: Page, site: Site) -> None:
     open_shop(site)
+    site.world.restic.calls.clear()  # the deploy has looked for backups of the new volume
     site.world.restic.pass_s = FOR_EVER_S
     site.open(page, "#/stack/shop", Role.VIEWER)
     expect(region(page, "Volumes")).to_contain_text("no backup")
