@@ -66,6 +66,8 @@ class RiskKind(Enum):
     """Any other service loses such a database."""
     SECOND_WRITER = auto()
     """Two containers would write a database's files at the same time."""
+    BROKER_RENAMED = auto()
+    """RabbitMQ gets another name than its data has."""
     COMPOSE_RULES = auto()
     """`x-skep.compose` is added to running services, or removed."""
     FAILED_IMAGE = auto()

@@ -29,6 +29,7 @@ from tests.sim.installation.test_risks import DATA, ON_16, ON_17, PGDATA, RENAME
 
 ROADS = ("install", "deploy", "push", "stack deploy", "api")
 KINDS = ("added", "by hand", "upgraded")
+QUEUES = "data:/var/lib/rabbitmq"
 
 
 def postgres(**keys: Any) -> Stacks:
@@ -71,6 +72,7 @@ LOSSES = {
     RiskKind.ANONYMOUS_FILES_LOST: Loss(stack("data:/data", WITH_FILES), DATA, "shop_web", "loses the files in /files"),
     RiskKind.GUARDED_DATABASE_LOST: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "db.sqlite3", give_database),
     RiskKind.SECOND_WRITER: Loss(ON_16, postgres(deploy={"replicas": 2}), "shop_web", "destroys the database"),
+    RiskKind.BROKER_RENAMED: Loss(stack(QUEUES), stack(QUEUES, hostname="mq"), "shop_web", 'hostname: "skep-broker"'),
     RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}), "shop", "x-skep.compose can change"),
 }
 ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD}

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from skep.planner.stacks.brokers import needs_hostname
+from skep.model.spec import WorkloadSpec
+from skep.planner.stacks.brokers import needs_hostname, rename_risks
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.stack_service import workload_of
@@ -16,6 +17,12 @@ async def add_broker(project: Project) -> dict[str, Any]:
     await project.restart()
     project.file = {"services": {"mq": {"image": "web:1", "volumes": ["q:/var/lib/rabbitmq"]}}, "volumes": {"q": {}}}
     return project.file["services"]["mq"]
+
+
+def workload(keys: str) -> WorkloadSpec:
+    text = f"{{services: {{mq: {{{keys}}}}}, volumes: {{q: {{}}}}}}".encode()
+    stack = read_stack(["s.yml"], "shop", Host(lambda path: b"" if ".env" in path else text, {}, "/"))
+    return workload_of(stack.contents.services[0], "shop", "")
 
 
 def hostname(project: Project) -> str | None:
@@ -42,9 +49,29 @@ async def problem(project: Project) -> str:
     ],
 )
 def test_a_broker_needs_a_name_if_it_keeps_data_under_its_containers(keys: str, needs: bool) -> None:
-    text = f"{{services: {{mq: {{{keys}}}}}, volumes: {{q: {{}}}}}}".encode()
-    stack = read_stack(["s.yml"], "shop", Host(lambda path: b"" if ".env" in path else text, {}, "/"))
-    assert needs_hostname(workload_of(stack.contents.services[0], "shop", "")) is needs
+    assert needs_hostname(workload(keys)) is needs
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "host_of_data", "remedy"),
+    [
+        ("", "", "1a2b", None),
+        ("", "hostname: 1a2b", "1a2b", None),
+        ("", "hostname: mq", "1a2b", 'Write `hostname: "1a2b"`'),
+        ("", "hostname: mq", "", None),
+        ("hostname: mq", "", "mq", None),
+        ("hostname: mq", "hostname: queue", "mq", 'Write `hostname: "mq"`'),
+        ("", "environment: [RABBITMQ_NODENAME=rabbit@1a2b]", "1a2b", None),
+        ("", "environment: [RABBITMQ_NODENAME=a]", "1a2b", "Keep RABBITMQ_NODENAME as it was"),
+        ("environment: [RABBITMQ_NODENAME=a@b]", "", "", "Keep RABBITMQ_NODENAME as it was"),
+        ("environment: [RABBITMQ_NODENAME=a@b]", "environment: [RABBITMQ_NODENAME=a@b], hostname: c", "1a2b", None),
+    ],
+)
+def test_a_name_other_than_that_of_the_data_is_a_risk(
+    old: str, new: str, host_of_data: str, remedy: str | None
+) -> None:
+    specs = (workload(f"image: rabbitmq, volumes: ['q:/var/lib/rabbitmq'], {keys}") for keys in (old, new))
+    assert [risk.remedy for risk in rename_risks(*specs, host_of_data)] == ([remedy] if remedy else [])
 
 
 @simulated

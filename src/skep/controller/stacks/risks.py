@@ -21,6 +21,7 @@ from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
 from skep.planner.releases.rollback_losses import RollbackLosses, rollback_losses
 from skep.planner.render.service_spec import UID_LABEL
+from skep.planner.stacks import brokers
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.planner.volumes.database_logins import LoginChange, login_note
@@ -102,6 +103,7 @@ class StackRisks:
             *await self.data.versions.risks(databases),
             *(change.risk for change in await self._refused_logins(survey)),
             *_second_writers(survey),
+            *await _renamed_brokers(survey),
             *failed_image_risks(survey.spec, survey.before, outdated, survey.site),
         ]
         if survey.rollback is None and survey.changes_rules():
@@ -228,6 +230,19 @@ def _second_writers(survey: StackSurvey) -> Iterator[Risk]:
     for spec in survey.workloads:
         if spec.name in changed or spec.name not in before:
             yield from second_writer_risks(spec, before.get(spec.name), survey.workloads)
+
+
+async def _renamed_brokers(survey: StackSurvey) -> list[Risk]:
+    before = {spec.name: spec for spec in (*survey.deployed(), *survey.unmanaged())}
+    risks: list[Risk] = []
+    for spec in survey.workloads:
+        if spec.name not in before or not brokers.is_broker(spec):
+            continue
+        hostname = before[spec.name].hostname
+        if survey.manager and (live := survey.services.get(spec.name)):
+            hostname = brokers.hostname_of_data(live, await survey.manager.tasks({"service": [live.id]}))
+        risks += brokers.rename_risks(before[spec.name], spec, hostname)
+    return risks
 
 
 def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:

@@ -34,6 +34,7 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.GUARDED_DATABASE_LOST:     Severity.BLOCKED,
     RiskKind.DATABASE_LOST:             Severity.WARNING,
     RiskKind.SECOND_WRITER:             Severity.BLOCKED,
+    RiskKind.BROKER_RENAMED:            Severity.BLOCKED,
     RiskKind.COMPOSE_RULES:             Severity.BLOCKED,
     RiskKind.FAILED_IMAGE:              Severity.WARNING,
     RiskKind.OUTDATED_FAILED_BUILD:     Severity.BLOCKED,
