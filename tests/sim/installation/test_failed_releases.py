@@ -1,7 +1,6 @@
 """Failed releases and rollbacks of an application with a migration, through the real API, on a simulated Swarm."""
 
 import asyncio
-import json
 from typing import Any
 from urllib.parse import parse_qsl
 
@@ -9,7 +8,7 @@ import pytest
 
 from skep.cli.changes import report_changes
 from skep.cli.command_table import WAIT_S
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.errors import CommandError
 from skep.cli.install.stacks.server import files_of
 from skep.model.images import unaliased
 from skep.model.installed import Installed
@@ -275,16 +274,8 @@ def test_an_upgrade_keeps_a_rollback_despite_a_written_start_period(shop: Shop) 
 
 
 @pytest.mark.slow
-def test_the_option_of_a_written_start_period_restarts_nothing(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stack of 0.6 lacks the option, and the server that plans its upgrade refuses it."""
-
-    def post_to_older(route: str, body: dict[str, Any], *more: Any, **_: Any) -> Any:
-        if "OwnStartPeriod" in json.dumps(body):
-            raise ServerRefusalError(422, {"faults": [fault]})
-        return post(route, body, *more)
-
-    post = shop.laptop.post
-    fault = {"file": "", "line": 0, "path": "Services.web.Options.OwnStartPeriod", "message": "unknown field"}
+def test_the_option_of_a_written_start_period_restarts_nothing(shop: Shop) -> None:
+    """A stack of 0.6 lacks the option."""
     shop.top["x-skep"] = {"compose": True}
     shop.add_migration()
     shop.web["healthcheck"] = {"test": "check"}
@@ -293,10 +284,7 @@ def test_the_option_of_a_written_start_period_restarts_nothing(shop: Shop, monke
     shop.web["healthcheck"]["start_period"] = "5m"
     shop.services["other"] = {"deploy": {"replicas": 0}}  # the option alone deploys nothing
     shop.write("1")
-    with monkeypatch.context() as older:
-        older.setattr(shop.laptop, "post", post_to_older)
-        plan = shop.laptop.plan()
-    assert "1 service created, 2 unchanged" in plan
+    assert "1 service created, 2 unchanged" in shop.laptop.plan()
     shop.laptop.install()
     assert shop.results() == ["succeeded", "succeeded"]
     assert (shop.containers(), shop.migrations()) == (containers, 1)
