@@ -16,7 +16,7 @@ from tests.specs.compose.path_stacks import shop
 
 pytestmark = pytest.mark.slow
 
-BY_HAND = "`skep stack deploy -c stacks/shop shop --resolve-image changed --wait`"
+BY_HAND = "`skep stack deploy -c stacks/shop shop --resolve-image changed --wait --accept-loss {}`"
 
 
 async def notes(site: Followed, spec: StackSpec) -> list[str]:
@@ -49,8 +49,9 @@ async def test_a_file_that_the_commit_lacks_is_held_until_a_deploy_by_hand(site:
     assert await site.push(shop("./settings:/etc/settings")) == "synced"
     lacking = shop("./settings:/etc/settings", has_file=False)
     assert await site.push(lacking) == "failed"
-    assert "check that git does not ignore it" in await site.detail() and BY_HAND in await site.detail()
-    await site.by_hand(lacking)
+    assert "check that git does not ignore it" in await site.detail()
+    assert BY_HAND.format("shop_web") in await site.detail()
+    await site.by_hand(lacking, "shop_web")
     assert await site.sync() == "synced"
     assert await site.push(shop("./settings:/etc/settings")) == "failed"
 
@@ -69,8 +70,8 @@ async def test_a_backed_up_path_has_the_same_way_past(site: Followed) -> None:
     respelled = shop("./db:/data", **policy)
     assert await site.push(respelled) == "failed"
     assert "VolumeReplaced" in await site.attention()
-    assert BY_HAND in await site.detail() and "volume pin" not in await site.detail()
-    await site.by_hand(respelled)
+    assert BY_HAND.format("shop_path.data") in await site.detail() and "volume pin" not in await site.detail()
+    await site.by_hand(respelled, "shop_path.data")
     assert await site.sync() == "synced"
 
 
@@ -91,7 +92,7 @@ async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site
     await site.sleep(40)
     tasks = site.tasks()
     adopt = ApplyOptions(adopt=True, marks={"shop": "1"})
-    with pytest.raises(InvalidError, match=r"blocked.*mount /srv/shop/data there.*--wait --adopt`"):
+    with pytest.raises(InvalidError, match=r"blocked.*mount /srv/shop/data there.*--accept-loss shop_web`"):
         await site.core.commands.apply(request(shop("./data:/data")), BOB, adopt)
     await site.core.commands.apply(request(bound), BOB, adopt)
     await site.sleep(40)
@@ -101,6 +102,6 @@ async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site
 @scenario
 async def test_a_rollback_names_the_volume_that_it_leaves(site: Followed) -> None:
     await site.install(shop("./old:/data"))
-    await site.by_hand(shop("./new:/data"))
+    await site.by_hand(shop("./new:/data"), "shop_path.old")
     done = await site.core.commands.rollback(shop().key, None, BOB)
     assert done.stack and "no longer have the data of volume shop_path.new" in done.stack.notes[-1]
