@@ -130,6 +130,8 @@ class FakeRestic:
     def __init__(self, kernel: Kernel) -> None:
         self.kernel = kernel
         self.repositories: dict[str, SimRepository] = defaultdict(SimRepository)
+        self.unshared_folders: dict[str, SimRepository] = {}
+        """By host name, the repositories in folders that no other host sees."""
         self.open_s, self.pass_s, self.last_pass_s = 0.5, 10.0, 3.0
         self.delays_s: dict[str, float] = {}
         self.holds_s: dict[str, float] = {}
@@ -295,7 +297,8 @@ class _Job:
         self.path = target.removeprefix(self.root)
         self.volume, self.source = sources.get(target, ""), sources.get(f"{self.root}/source", "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
-        self.repository = restic.repositories[self.env.get("RESTIC_REPOSITORY", "")]
+        address = self.env.get("RESTIC_REPOSITORY", "")
+        self.repository = restic.unshared_folders.get(host.name) or restic.repositories[address]
         self.hostname = container["Hostname"]
         self.log: list[LogLine] = []
         self.lock: SimLock | None = None

@@ -191,6 +191,23 @@ async def test_one_job_searches_for_all_volumes_of_a_first_deploy(shop):
     assert shop.jobs("snapshots") == 1
 
 
+@with_repository
+async def test_a_folder_is_searched_on_the_node_of_each_volume(shop):
+    inherit(shop)
+    shop.set_policy("log")
+    shop.sim.repositories["offsite"] = replace(shop.sim.repositories["offsite"], url="/srv/backups")
+    home, other = (worker.host.name for worker in shop.workers[:2])
+    shop.restic.unshared_folders[home] = shop.restic.repository
+    shop.db["deploy"] = {"placement": {"constraints": [f"node.hostname=={home}"]}}
+    placed = {"placement": {"constraints": [f"node.hostname=={other}"]}}
+    shop.file["services"]["app"] = {"image": "web:1", "volumes": ["log:/log"], "deploy": placed}
+    shop.db["depends_on"] = ["app"]
+    await shop.send()
+    problems = await shop.problems(60)
+    assert (shop.copies("shop_log"), shop.copies()) == ([other], [])
+    assert "has its data" in problems["WaitingForVolume"].cause
+
+
 @pytest.mark.parametrize(("volume", "is_held"), [(VOLUME, True), ("named", True), ("blog_data", False)])
 def test_a_set_of_a_later_skep_holds_only_the_volumes_that_it_may_have(volume: str, is_held: bool) -> None:
     sealed = BackupSet("a", "shop", 1.0, cluster="managers", is_readable=False)

@@ -32,7 +32,7 @@ RETRY_S = 10.0
 
 @dataclass(slots=True)
 class _Search:
-    """The search of one Swarm in one repository.
+    """The search of one Swarm in one repository. A folder may differ on each node, so each has its own.
 
     asked: the volumes that wait for a result, by name.
     outcome: of the last listing. It counts until the monotonic time `until_s`, and for the settings `repository`.
@@ -59,7 +59,9 @@ class BackupSearches:
 
     def start(self, new: NewVolume) -> None:
         """Have a result stored for the volume, in the background."""
-        key = f"{new.cluster} {new.origin} {new.repository}"
+        repository = self._jobs.repositories.get(new.repository)
+        place = new.node.id if repository and repository.folder else ""
+        key = f"{new.cluster} {new.origin} {new.repository} {place}".rstrip()
         search = self._tasks.get(key) or _Search()
         search.asked[new.volume] = new
         self._tasks.start(key, search)
