@@ -92,6 +92,14 @@ def test_a_failed_move_ends_with_the_next_success_or_after_a_day() -> None:
     assert reasons(record(failed, at(0.1, TransferState.SUCCEEDED, MOVE)), 0.2, None) == []
 
 
+def test_only_a_restore_of_the_live_data_makes_a_failed_restore_good() -> None:
+    failed = at(0, FAILED, RESTORE)
+    restore = at(0.1, GOOD, RESTORE)
+    later = (at(0.1, GOOD, MOVE), replace(restore, as_name="copy"), restore)
+    assert [reasons(record(failed, change), 0.5, None) for change in later] == [["RestoreFailed"]] * 2 + [[]]
+    assert reasons(record(replace(failed, as_name="copy"), later[1]), 0.5, None) == []
+
+
 def test_a_half_restored_volume_is_one_lasting_problem() -> None:
     failed = record(at(0, FAILED, RESTORE))
     assert reasons(failed, 0.5, None) == ["RestoreFailed"]

@@ -130,8 +130,14 @@ def _damage(record: TransferRecord) -> ProblemView | None:
 
 def _failed_change(record: TransferRecord, now_s: float) -> ProblemView | None:
     """The problem of the last move or restore, if it has failed. A user may have started it without waiting."""
-    last = next(filter(_is_settled_change, record.transfers), None)
-    if last is None or last.stack or last.state is not TransferState.FAILED or not _is_recent(last, now_s):
+    changes = [*filter(_is_settled_change, record.transfers)]
+    unanswered = (
+        change
+        for index, change in enumerate(changes)
+        if change.state is TransferState.FAILED and not any(_answers(later, change) for later in changes[:index])
+    )
+    last = next(unanswered, None)
+    if last is None or last.stack or not _is_recent(last, now_s):
         return None
     what = f"move to node {last.target}" if last.kind is TransferKind.MOVE and last.target else last.kind
     advice = f"Fix the cause, and repeat the {last.kind}. This problem ends with its success, or after a day."
@@ -144,6 +150,13 @@ def _is_settled_change(transfer: Transfer) -> bool:
     if transfer.kind is TransferKind.BACKUP or transfer.is_active:
         return False
     return transfer.kind is TransferKind.MOVE or transfer.state is not TransferState.CANCELLED
+
+
+def _answers(later: Transfer, failed: Transfer) -> bool:
+    """Whether a later change takes a failed one's place. Neither a move nor a copy brings a restore's data back."""
+    if later.as_name:
+        return bool(failed.as_name)
+    return later.kind is TransferKind.RESTORE or failed.kind is TransferKind.MOVE
 
 
 def _is_recent(transfer: Transfer, now_s: float) -> bool:
