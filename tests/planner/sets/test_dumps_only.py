@@ -7,11 +7,27 @@ from typing import Any
 import pytest
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.sets import StackTransferRecord, StoredStackTransfer, StoredStackTransfers
+from skep.model.sets import (
+    StackPartView,
+    StackTransferKind,
+    StackTransferRecord,
+    StackTransferRequest,
+    StoredStackTransfer,
+    StoredStackTransfers,
+)
 from skep.model.timetable import timetable
-from skep.model.transfers import StackVolumesRequest, TransferKind
+from skep.model.transfers import (
+    StackVolumesRequest,
+    StoredJob,
+    StoredTransfer,
+    Transfer,
+    TransferItem,
+    TransferKind,
+    TransferStep,
+)
 from skep.planner.backups.freezes import may_stop
 from skep.planner.sets.due_times import schedules_of
+from skep.planner.sets.dumps_only import why_given_up
 from skep.planner.sets.problems import stack_problems
 from skep.planner.sets.records import with_change
 from skep.planner.sets.retention import Retention, snapshots_to_forget
@@ -83,3 +99,15 @@ def test_only_a_real_stop_uses_up_that_of_the_day(stopped: tuple[str, ...], spen
         backup, volumes=StackVolumesRequest(TransferKind.BACKUP, "shop", "prod", "offsite", ())
     )
     assert with_change(StoredStackTransfers("shop", (stored,)), stored).unfrozen_due_s == spent_s
+
+
+@pytest.mark.parametrize(("total_gb", "is_given_up"), [(5, False), (7, True)])
+def test_a_finished_volume_is_no_new_data_for_a_releases_estimate(total_gb: int, is_given_up: bool) -> None:
+    parts = tuple(StackPartView(volume, "A", size_bytes=gb * 10**9) for volume, gb in (("done", 3), ("open", 2)))
+    last = replace(transfer("last"), repository="offsite", parts=parts)
+    files = Transfer("id", TransferKind.BACKUP, "done", "prod", "offsite", step=TransferStep.BACKUP, created_s=NOW_S)
+    files = replace(files, bytes_done=4 * 10**9, bytes_total=total_gb * 10**9)
+    running = StoredTransfer(files, jobs=(StoredJob("job", TransferStep.BACKUP, "open", "A"),))
+    running = running.with_items([TransferItem("done", is_done=True), TransferItem("open")])
+    request = StackTransferRequest(StackTransferKind.BACKUP, "shop", "ann", must_be_quick=True)
+    assert bool(why_given_up(StoredStackTransfer(last, request=request), running, last, NOW_S)) == is_given_up

@@ -83,7 +83,9 @@ def _scanned_duration_s(volume_transfer: StoredTransfer, last_good: StackTransfe
     if is_measured or files.step not in (TransferStep.DRAFT, TransferStep.BACKUP):
         return 0.0
     last_sizes = _last_sizes(last_good, files.repository)
-    new_bytes = max(0, files.bytes_total - sum(last_sizes.get(job.volume, 0) for job in volume_transfer.jobs))
+    finished = {item.volume for item in volume_transfer.items if item.is_done}  # the total includes them
+    counted = finished.union(job.volume for job in volume_transfer.jobs)
+    new_bytes = max(0, files.bytes_total - sum(last_sizes.get(volume, 0) for volume in counted))
     left_bytes = max(0, files.bytes_total - files.bytes_done)
     # restic's progress includes the unchanged files, which it does not read.
     items = [volume_transfer.item_of(job.volume) for job in volume_transfer.jobs]
