@@ -1,5 +1,6 @@
 """Where, when and how a volume or a stack is backed up. A policy enters no request and no fingerprint."""
 
+import math
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from hashlib import sha256
@@ -88,6 +89,11 @@ class BackupPolicy:
     def has_implied_schedule(self) -> bool:
         """Whether no file has written its schedule. Its backups then stop no service, and push no others out."""
         return bool(self.implied_since_s)
+
+    @property
+    def written_until_s(self) -> float:
+        """The wall time from which no scheduled backup is known to be of a written schedule. Infinite with one."""
+        return math.inf if self.schedule and not self.has_implied_schedule else self.implied_since_s
 
     def as_written(self) -> Self:
         """The policy without an implied schedule."""

@@ -22,9 +22,9 @@ def test_commands_in_any_order(seed: int) -> None:
 
 
 def count_all_as_scheduled(patch: pytest.MonkeyPatch) -> None:
-    def covered_by(keep, newest_first, now_s, implied_since_s):
+    def covered_by(keep, newest_first, now_s, written_until_s):
         alike = [replace(backup, reason=SetReason.SCHEDULE) for backup in newest_first]
-        return retention.covered_by(keep, alike, now_s, implied_since_s)
+        return retention.covered_by(keep, alike, now_s, written_until_s)
 
     patch.setattr(set_retention, "covered_by", covered_by)
 

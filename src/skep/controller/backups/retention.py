@@ -119,8 +119,8 @@ class Retentions:
         good = self.transfers.of(covered.cluster, covered.volume).last_good
         spared = self._in_use() | ({good.snapshot} if good else set())
         keep = covered.policy.keep
-        since_s = now.policy.implied_since_s
-        return surplus_backups(listing, covered.cluster, covered.volume, keep, spared, self.clock.wall_s(), since_s)
+        until_s = now.policy.written_until_s
+        return surplus_backups(listing, covered.cluster, covered.volume, keep, spared, self.clock.wall_s(), until_s)
 
     async def _surplus_of_stack(
         self, covered: CoveredStack, listing: Listing, before: StackTransferRecord, *, only_frequent: bool
@@ -140,7 +140,7 @@ class Retentions:
         # A restore of another stack may read one of these sets, and is not in this stack's record.
         of_others = (stored.transfer for stored in self.stacks.unfinished() if stored.transfer.source_stack)
         spared |= {id for restore in of_others for id in restore.set_ids}
-        rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers, covered.policy.implied_since_s)
+        rules = Retention(covered.cluster, covered.name, keep, spared, record.transfers, covered.policy.written_until_s)
         surplus = snapshots_to_forget(listing, rules, self.clock.wall_s())
         if only_frequent:
             return frequent_among(listing, surplus)

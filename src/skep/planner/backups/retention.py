@@ -8,6 +8,7 @@ So skep applies `keep` to several groups of backups, such as all of them and onl
 backup that any group selects. In the example, both stay. A backup from the future likewise takes no other's place.
 """
 
+import math
 from collections.abc import Collection, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TypeVar
@@ -41,23 +42,22 @@ _Backup = TypeVar("_Backup", bound=BackupSet | Snapshot)
 
 
 def covered_by(
-    keep: Keep | None, newest_first: Sequence[_Backup], now_s: float, implied_since_s: float = 0.0
+    keep: Keep | None, newest_first: Sequence[_Backup], now_s: float, written_until_s: float = math.inf
 ) -> Iterator[_Backup]:
     """The backups that stay, perhaps with repeats. Without `keep`, these are all.
 
     The rules apply to each group of `_RANKS`, and once more without its backups from the future. So an unusual or
     frequent backup stays as long as any other, but takes no other's place.
 
-    They also apply without the backups of a schedule that is `implied_since_s`. A user with `keep: {last: 12}` and a
-    backup by hand each month would otherwise lose that year within twelve nights.
+    Unless a schedule is written, they also apply without the scheduled backups after `written_until_s`. A user with
+    `keep: {last: 12}` and a backup by hand each month would otherwise lose that year within twelve nights. They apply
+    without any scheduled backup too, since that time is forgotten with `schedule: false` or the stack's removal.
     """
     if keep is None or keep == Keep():
         yield from newest_first
         return
-    if implied_since_s:
-        asked_for = [
-            one for one in newest_first if one.reason is not SetReason.SCHEDULE or one.time_s < implied_since_s
-        ]
+    for until_s in {0.0, written_until_s} if written_until_s < math.inf else ():
+        asked_for = [one for one in newest_first if one.reason is not SetReason.SCHEDULE or one.time_s < until_s]
         yield from covered_by(keep, asked_for, now_s)
     for reasons in _RANKS:
         candidates = [backup for backup in newest_first if backup.reason in reasons]
@@ -88,13 +88,13 @@ def surplus_backups(
     keep: Keep | None,
     spared: Collection[str],
     now_s: float,
-    implied_since_s: float = 0.0,
+    written_until_s: float = math.inf,
 ) -> list[str]:
     """The IDs of a volume's own backups to forget. Those of other clusters and Swarms stay, as do the `spared` IDs."""
     own = (cluster, listing.origin, volume, SnapshotKind.BACKUP)
     backups = [found for found in listing.snapshots if (found.cluster, found.origin, found.volume, found.kind) == own]
     newest_first = sorted(backups, key=lambda backup: backup.time_s)[::-1]
-    kept = {*spared, *(backup.id for backup in covered_by(keep, newest_first, now_s, implied_since_s))}
+    kept = {*spared, *(backup.id for backup in covered_by(keep, newest_first, now_s, written_until_s))}
     # A snapshot's time is its node's, which may be far behind. The day of a user's request is the server's.
     kept |= {backup.id for backup in backups if backup.manual_on >= utc_day(now_s - MANUAL_S)}
     return [backup.id for backup in newest_first if backup.id not in kept]

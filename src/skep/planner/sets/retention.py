@@ -9,6 +9,7 @@ before a release at 11:00 has saved only a dump. That dump has the newest rows, 
 Frequent backups would pile such dumps up, so only their newest dump of each volume has this protection.
 """
 
+import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -29,7 +30,7 @@ class Retention:
         takes while the services still run.
     spared: the IDs of sets that stay, or of any of their parts.
     transfers: those that the stack's history still has.
-    implied_since_s: as in `BackupPolicy`.
+    written_until_s: as in `BackupPolicy`.
     """
 
     cluster: str
@@ -37,7 +38,7 @@ class Retention:
     keep: Keep | None
     spared: Collection[str] = ()
     transfers: Sequence[StackTransfer] = ()
-    implied_since_s: float = 0.0
+    written_until_s: float = math.inf
 
 
 def needed_sets(before: StackTransferRecord, now: StackTransferRecord, policy: StackPolicy) -> set[str]:
@@ -146,7 +147,7 @@ def _kept(newest_first: Sequence[BackupSet], rules: Retention, now_s: float) -> 
     takes no other's place.
     """
     for group in (newest_first, [backup for backup in newest_first if backup.is_whole]):
-        yield from covered_by(rules.keep, group, now_s, rules.implied_since_s)
+        yield from covered_by(rules.keep, group, now_s, rules.written_until_s)
     for backup in newest_first:
         if any(id in rules.spared for id in (backup.id, *(part.snapshot for part in backup.parts))):
             yield backup
