@@ -16,6 +16,8 @@ from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import InvalidError
+from skep.model.restic import Repository
+from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from tests.cli.shell import run_skep
 from tests.engines.git import commit, git
@@ -243,3 +245,12 @@ def test_ciphertext_is_refused_only_in_an_installation(secrets: Secrets, kind: s
     result = run_skep("stack", "render", "-c", FILE, "shop")
     assert base64.b64decode(json.loads(result.out)[kind][0]["Data"]) == secrets.path("key").read_bytes()
     assert "deployed as it is" in result.err
+
+
+@pytest.mark.parametrize(("port", "held"), [(9000, set()), (9001, {"shop"})])
+def test_a_stack_does_not_wait_for_the_repository_on_its_own_port(secrets: Secrets, port: int, held: set[str]) -> None:
+    service = "{image: minio, ports: ['9000:9000'], volumes: ['data:/data']}"
+    write("stacks/shop/compose.yaml", f"services: {{web: {service}}}\nvolumes: {{data: }}")
+    on_host = Repository("local", f"s3:http://{secrets.folder.hosts()[0].address}:{port}/backups")
+    stacks = read_stacks(secrets.folder, secrets, {"local": on_host})
+    assert held_back([stack.as_admitted for stack in stacks], {"local": ""}) == held

@@ -57,8 +57,8 @@ clean_images = true  # removes unused images when a disk is nearly full
 # [notify.ops]
 # url_file = "secrets/alerts.age"
 
-# Backups. `skep init --backup s3:URL` adds the repository. Give each stack file `x-skep: {{backup: offsite}}`,
-# and each database's service `x-skep: {{database: postgres}}`, `mariadb` or `mysql`.
+# Backups. `skep init --backup s3:URL` adds the repository. Each stack with data is then backed up every night.
+# Give each database's service `x-skep: {{database: postgres}}`, `mariadb` or `mysql`.
 
 # Deploys from git. The managers get this installation's key, and whoever can push to the branch has root on all hosts.
 # [source]

@@ -90,14 +90,24 @@ def _checked_stacks(
     if faults:
         raise InvalidError(list(dict.fromkeys(faults)))
     if repositories:
-        stacks = _with_usual_backups(stacks, repositories)
+        stacks = _with_usual_backups(stacks, repositories, _addresses(folder))
     return tuple(replace(read, stack=with_hidden_code_warnings(read.stack, folder.path)) for read in stacks)
 
 
-def _with_usual_backups(stacks: Sequence[FolderStack], repositories: Mapping[str, Repository]) -> list[FolderStack]:
+def _addresses(folder: Folder) -> list[str]:
+    """The addresses of the folder's hosts. An install reports the faults of machines.yaml by itself."""
+    try:
+        return [host.address for host in folder.hosts()]
+    except InvalidError:
+        return []
+
+
+def _with_usual_backups(
+    stacks: Sequence[FolderStack], repositories: Mapping[str, Repository], addresses: Collection[str]
+) -> list[FolderStack]:
     specs = [stack.spec for stack in stacks]
     workloads = [workload_of(service, spec.name, spec.cluster) for spec in specs for service in spec.contents.services]
-    around = Surroundings(repositories, specs, workloads)
+    around = Surroundings(repositories, specs, workloads, addresses=addresses)
     return [replace(stack, completed=on_new_swarm(stack.spec, around, time.time())) for stack in stacks]
 
 

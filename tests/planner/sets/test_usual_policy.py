@@ -139,8 +139,17 @@ def test_a_new_host_folder_is_refused_with_its_path(spec: StackSpec) -> None:
     assert refusals(spec, stack(mount="/srv/wiki:/pages:ro")) == [refusal]
 
 
-def test_a_dot_does_not_make_a_file() -> None:
-    assert refusals(stack(mount="/srv/example.org:/var/www/example.org"))
+@pytest.mark.parametrize(
+    "spec",
+    [
+        stack(mount="/srv/example.org:/var/www/example.org"),
+        stack(mount="/srv/wiki.js:/wiki/data"),
+        stack(mount="/home/ann/.config:/root/.config"),
+        stack(mount="data:/app.db", volume="{driver_opts: {type: none, o: bind, device: /srv/app.db}}"),
+    ],
+)
+def test_a_dot_does_not_make_a_file(spec: StackSpec) -> None:
+    assert refusals(spec)
 
 
 @pytest.mark.parametrize(
@@ -151,6 +160,8 @@ def test_a_dot_does_not_make_a_file() -> None:
         "/dev/dri:/dev/dri",
         "/srv/nginx.conf:/etc/nginx/nginx.conf",
         "/srv/Caddyfile:/etc/caddy/Caddyfile",
+        "/srv/shop.env:/app/.env",
+        "/srv/settings:/app/settings.json",
         "/etc/localtime:/etc/localtime",
         "/srv/cache:/listed",
         "/srv/cache:/listed/cache",

@@ -2,6 +2,8 @@
 
 import copy
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -9,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from skep.cli.errors import CommandError
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
@@ -111,10 +114,9 @@ async def back_up_shop(admin: Admin) -> None:
     assert (await admin.site.core.sets.get("shop", wait_s=600)).is_complete
 
 
-@pytest.mark.guard
-@pytest.mark.parametrize("has_second_repository", [False, True])
-def test_a_rebuild_finds_backups_that_no_file_names(tmp_path: Path, has_second_repository: bool) -> None:
-    """The wiki has never had a backup, and the shop has a host folder. Neither stands in the way."""
+@contextmanager
+def after_loss(tmp_path: Path, *, has_second_repository: bool) -> Iterator[Admin]:
+    """A new site, whose first repository has a backup of the shop. The wiki has never had one."""
     for name in ("lost", "new"):
         (tmp_path / name).mkdir()
     with new_site(tmp_path / "lost") as admin:
@@ -131,11 +133,42 @@ def test_a_rebuild_finds_backups_that_no_file_names(tmp_path: Path, has_second_r
         if has_second_repository:
             second = replace(admin.site.sim.repositories["offsite"], name="second", url="rest:http://second.test/")
             admin.site.sim.repositories["second"] = second
+            admin.restic.repositories[second.url].password = saved.password
         write_plain_stacks(admin)
+        yield admin
+
+
+def rebuilder(admin: Admin, *empty: str) -> Rebuilder:
+    stacks = read_stacks(admin.folder, admin.secrets, admin.settings.repositories)
+    return Rebuilder(admin.settings, stacks, Terminal(is_confirmed=True), empty)
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("has_second_repository", [False, True])
+def test_a_rebuild_finds_backups_that_no_file_names(tmp_path: Path, has_second_repository: bool) -> None:
+    """Neither the wiki nor the shop's host folder stands in the way."""
+    with after_loss(tmp_path, has_second_repository=has_second_repository) as admin:
         mounts = ["uploads:/uploads", "/srv/shop:/more"]
         admin.write("shop", top={"volumes": {"uploads": {}}}, web=WEB | {"volumes": mounts})
-        stacks = read_stacks(admin.folder, admin.secrets, admin.settings.repositories)
-        Rebuilder(admin.settings, stacks, Terminal(is_confirmed=True)).deliver(admin, lambda: None)
+        rebuild = rebuilder(admin)
+        assert "shop_uploads: restore from" in str(rebuild.preview([])["Data"])
+        rebuild.deliver(admin, lambda: None)
         assert admin.rows() == {"shop_uploads": ("first",), "wiki_pages": ()}
         assert "shop_uploads" not in admin.started_empty
         assert (policy(admin).to, policy(admin).keep) == ("offsite", None)
+        lost = "\n".join(rebuild.losses()).partition("Not brought back")[2]
+        assert ("wiki_pages" in lost, "shop_uploads" in lost) == (True, False)
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("has_second_repository", [False, True])
+def test_a_rebuild_starts_nothing_empty_beside_an_unreadable_repository(
+    tmp_path: Path, has_second_repository: bool
+) -> None:
+    with after_loss(tmp_path, has_second_repository=has_second_repository) as admin:
+        admin.restic.repository.wrong_password = True
+        with pytest.raises(CommandError, match="--start-empty shop_uploads"):
+            rebuilder(admin).deliver(admin, lambda: None)
+        assert not admin.started_empty
+        rebuilder(admin, "shop_uploads", "wiki_pages").deliver(admin, lambda: None)
+        assert admin.rows() == {"shop_uploads": (), "wiki_pages": ()}

@@ -1,5 +1,6 @@
 """A stack whose file says nothing of backups, or too little."""
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -9,11 +10,14 @@ from skep.model.backup_policy import USUAL_KEEP, StackPolicy
 from skep.model.overview import ProblemView
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.views import DryRun
+from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, UPLOADS, Application, repository_of_a_lost_swarm, with_application
 from tests.sim.sets.test_before_release import ANN, backups, image, stated
 from tests.sim.sets.test_frozen import TOO_LARGE, freezes, tasks
 from tests.sim.stack_files import SHOP
+
+SECOND = replace(REPOSITORY, name="second", url="rest:http://second.test/")
 
 
 async def open_plain(app: Application, backup: object = None, *, can_freeze: bool = True) -> None:
@@ -50,7 +54,7 @@ async def test_a_new_stack_keeps_its_usual_policy(app: Application) -> None:
     first = await policy(app)
     assert (first.to, first.keep) == ("offsite", USUAL_KEEP)
     assert (await nightly(app)).is_complete
-    app.sim.repositories["second"] = replace(REPOSITORY, name="second", url="rest:http://second.test/")
+    app.sim.repositories["second"] = SECOND
     await app.deploy()
     assert (app.change, await policy(app)) == ("unchanged", first)
 
@@ -76,6 +80,21 @@ def test_backups_that_only_the_repository_knows_get_no_keep(is_readable: bool) -
         await app.inherit(saved if is_readable else replace(saved, cut=True))
         assert (await policy(app)).keep is None
         app.expect_losses()
+
+    with_application(body)()
+
+
+@pytest.mark.parametrize("worker", [0, 1])
+def test_backups_in_the_folder_of_any_node_get_no_keep(worker: int) -> None:
+    saved = repository_of_a_lost_swarm()
+
+    async def body(app: Application) -> None:
+        del app.file["x-skep"]
+        app.sim.repositories["offsite"] = replace(REPOSITORY, url="/srv/backups")
+        app.restic.unshared_folders[app.workers[worker].host.name] = deepcopy(saved)
+        app.expect_losses()
+        await app.send()
+        assert (await policy(app)).keep is None
 
     with_application(body)()
 
@@ -117,6 +136,81 @@ async def test_a_deploy_ends_the_hold_on_an_implied_keep(app: Application) -> No
     assert holds.awaits(stored)
     await app.deploy()
     assert not holds.awaits(stored)
+
+
+@with_application
+async def test_a_rollback_brings_an_implied_policy_back_without_keep(app: Application) -> None:
+    await open_plain(app)
+    app.file["x-skep"] = {"backup": False}
+    await app.deploy()
+    await app.do(BACKUP)
+    await app.core.commands.rollback(SHOP, 1, ANN)
+    assert ((await policy(app)).implied, (await policy(app)).keep) == (True, None)
+
+
+@with_application
+async def test_a_backup_that_is_running_counts_as_an_earlier_one(app: Application) -> None:
+    await open_plain(app, False)
+    app.restic.delays_s[UPLOADS] = 200
+    await app.start(BACKUP)
+    del app.file["x-skep"]
+    await app.send()
+    assert (await policy(app)).keep is None
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("change", ["schedule: false", "removed and deployed again"])
+def test_the_backups_of_an_implied_schedule_never_push_a_manual_one_out(change: str) -> None:
+    async def body(app: Application) -> None:
+        written = {"to": "offsite", "keep": {"last": 2}, "drill": False}
+        await open_plain(app, written)
+        await app.do(BACKUP)
+        [seal] = app.restic.repository.tagged(SEAL_TAG)
+        app.sim.clock.step(10 * 86_400)
+        for _ in range(2):
+            await app.sim.clock.sleep(60)
+            assert (await nightly(app)).is_complete
+        if change == "schedule: false":
+            written["schedule"] = False
+        else:
+            await app.core.commands.delete(SHOP, ANN)
+            await app.settle()
+        await app.sim.clock.sleep(60)
+        await app.open()
+        await app.do(BACKUP)
+        await app.sim.clock.sleep(120)
+        assert seal in app.restic.repository.snapshots
+
+    with_application(body)()
+
+
+# --- Other repositories
+
+
+@with_application
+async def test_a_removed_stack_returns_to_its_repository_although_there_is_a_second(app: Application) -> None:
+    await open_plain(app)
+    assert (await nightly(app)).is_complete
+    app.sim.repositories["second"] = SECOND
+    await app.core.commands.delete(SHOP, ANN)
+    await app.settle()
+    await app.open()
+    assert ((await policy(app)).to, (await policy(app)).keep) == ("offsite", None)
+
+
+@with_application
+async def test_an_implied_policy_whose_repository_is_replaced_waits_for_a_deploy(app: Application) -> None:
+    await open_plain(app)
+    app.web["environment"] = {"A": "1"}
+    await app.deploy()
+    app.sim.repositories.clear()
+    app.sim.repositories["second"] = SECOND
+    await app.restart()
+    assert await app.core.deliveries.uncovered.waiting_stacks() == {"shop"}
+    await app.core.commands.rollback(SHOP, 1, ANN)
+    await app.settle()
+    await app.deploy()
+    assert ((await policy(app)).to, await app.core.deliveries.uncovered.waiting_stacks()) == ("second", set())
 
 
 # --- No stop

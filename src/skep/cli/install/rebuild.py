@@ -21,14 +21,18 @@ from skep.installation.surroundings import Console, LackingBuildsError
 from skep.model.build_record import Records
 from skep.model.engine import Node
 from skep.model.errors import did_you_mean
+from skep.model.gaps import GapKind
 from skep.model.installation import HostState
 from skep.model.rebuild import RebuildImages
+from skep.model.restic import Repository
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack_records import by_name
 from skep.model.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
 from skep.planner.sets.gaps import ClusterContents, gaps
 from skep.planner.sets.serving import serving
+from skep.planner.sets.usual_policy import Surroundings, possible_repositories, uncovered_volumes
 from skep.planner.urls.certificates import may_use_lets_encrypt, orders_at_start
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack
@@ -93,7 +97,9 @@ class Rebuilder:
         ]
         covers = covers_of(self._specs, self._workloads)
         self._covers = [cover for cover in covers if cover.volume not in empty]
-        self._covered = sorted({cover.volume for cover in covers})
+        searched = _searched_repositories(self._specs, self._workloads, settings.repositories)
+        self._searched = {volume: names for volume, names in searched.items() if volume not in empty}
+        self._covered = sorted({*searched, *(cover.volume for cover in covers)})
         self.is_paused = False
         self.take_builds: Callable[[Records], None] | None = None
         self._shown_gaps: Collection[str] = ()
@@ -111,12 +117,17 @@ class Rebuilder:
         nodes = [*map(_node, hosts)]
         repositories = [*self._settings.repositories.values()]
         addresses = [name for node in nodes for name in (node.addr, node.hostname)]
-        lost = [*map(str, gaps(ClusterContents(self._specs, self._workloads, repositories, addresses, self._covered)))]
+        found = gaps(ClusterContents(self._specs, self._workloads, repositories, addresses, self._covered))
+        lost = [str(gap) for gap in found if not (gap.kind is GapKind.VOLUME and gap.name in self._searched)]
         self._shown_gaps = lost
         self._gaps = [*(f"volume {name}: --start-empty names it" for name in self._empty), *lost]
         data = [
             f"{cover.volume}: restore from repository {cover.repository}, unless a node has it"
             for cover in self._covers
+        ]
+        data += [
+            f"{volume}: restore from repository {' or '.join(names)}, if it has a backup there and no node has it"
+            for volume, names in self._searched.items()
         ]
         data += [
             "Once the Swarm runs, skep shows the backups that it finds, and asks again."
@@ -213,7 +224,7 @@ class Rebuilder:
         unopened = deliver_repositories(client, self._settings, may_create=False)
         with_data = {cover.repository for cover in self._covers}
         policies = (stack.as_admitted.contents.backup for stack in self.stacks if stack.stack.builds)
-        used = with_data.union(policy.to for policy in policies if policy)
+        used = with_data.union((policy.to for policy in policies if policy), *self._searched.values())
         first: set[str] = set()
         for name in sorted(used & unopened.keys()):
             if servers := serving(self._settings.repositories[name], self._specs) & left:
@@ -286,6 +297,20 @@ class Rebuilder:
             names = ", ".join(f"stack/{name}" for name in sorted(stacks) if self._blocked[name] == reason)
             lines += [f"{names} cannot come back:", *(INDENT + plain(line) for line in reason.splitlines())]
         return lines
+
+
+def _searched_repositories(
+    stacks: Sequence[StackSpec], workloads: Sequence[WorkloadSpec], repositories: Mapping[str, Repository]
+) -> dict[str, list[str]]:
+    """By volume without a policy, the repositories in which the server looks for it. With only one, it has a policy."""
+    around = Surroundings(repositories, stacks, workloads)
+    open_stacks = (stack for stack in stacks if len(repositories) > 1 and stack.contents.backup is None)
+    return {
+        volume: names
+        for stack in open_stacks
+        if (names := possible_repositories(stack, around))
+        for volume in uncovered_volumes(stack, around)
+    }
 
 
 def _as_it_ran(stack: FolderStack, ran: Mapping[str, str] | None) -> FolderStack:

@@ -34,7 +34,6 @@ from skep.planner.sets.usual_policy import (
     implied_policy,
     last_backup_s,
     possible_repositories,
-    usual_repository,
     with_policy,
 )
 from skep.planner.volumes.pins import linked
@@ -148,18 +147,19 @@ class RebuildSearch:
     async def with_implied_policy(self, stack: StackSpec, around: Surroundings, now_s: float) -> StackSpec:
         """Give a stack without a policy the implied one, if a repository has its backups.
 
-        So a stack that never had any starts empty, like one without a policy. The only repository counts unless it can
-        be read, so that no volume starts empty beside its backup.
+        So a stack that never had any starts empty, like one without a policy. If no other has them, a repository that
+        cannot be read counts, so that no volume starts empty beside its backup.
         """
         names = possible_repositories(stack, around)
         times_s = {}
+        unread = []
         for name, found in zip(names, await asyncio.gather(*map(self.listing, names)), strict=True):
-            if isinstance(found, Listing):
-                times_s[name] = last_backup_s(found, self.cluster, stack.name)
-            elif name == usual_repository(stack, around) and found.cause is not Cause.NO_REPOSITORY:
-                times_s[name] = now_s
-        newest = max(times_s, key=times_s.__getitem__, default="")
-        if not times_s.get(newest):
+            if isinstance(found, Listing) and (time_s := last_backup_s(found, self.cluster, stack.name)):
+                times_s[name] = time_s
+            elif found.unread if isinstance(found, Listing) else found.cause is not Cause.NO_REPOSITORY:
+                unread.append(name)
+        newest = max(times_s, key=times_s.__getitem__, default=next(iter(unread), ""))
+        if not newest:
             return stack
         return with_policy(stack, implied_policy(stack.name, newest, now_s, has_backups=True))
 

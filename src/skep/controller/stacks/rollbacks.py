@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from skep.controller.repository import stack_jobs
 from skep.controller.repository.revisions import revision_at
-from skep.controller.repository.stack_history import current_deploy, left_generations, stack_of
+from skep.controller.repository.stack_history import current_deploy, left_generations, policy_of, stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
@@ -214,7 +214,10 @@ def _with_current_policies(spec: StackSpec, document: SpecDocument, running: Map
     if covered := next(iter(stacks), None):
         current = [*next(_workload_history(document, running)), *(() if _has_written_policy(covered) else workloads)]
         workloads = with_newest_set(workloads, workloads_of(covered, ""), current)
-        spec = replace(spec, contents=replace(spec.contents, backup=covered.contents.backup))
+        policy = covered.contents.backup
+        if policy and policy.implied and policy != policy_of(document):
+            policy = replace(policy, keep=None)  # the stack may have got other backups since
+        spec = replace(spec, contents=replace(spec.contents, backup=policy))
     pairs = zip(spec.contents.services, workloads, strict=True)
     services = tuple(replace(service, options=origin_of(workload).options) for service, workload in pairs)
     backup_off = stack_of(document.spec).contents.backup_off and spec.contents.backup is None

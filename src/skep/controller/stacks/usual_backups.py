@@ -21,6 +21,7 @@ from skep.model.restic import Cause, JobFailure, ListSets, Space
 from skep.model.sizes import size_text
 from skep.model.spec import StackSpec
 from skep.planner.backups.members import members_of
+from skep.planner.render.constraints import is_open
 from skep.planner.sets import usual_policy
 from skep.planner.sets.usual_policy import Surroundings
 from skep.planner.volumes.sites import site_of
@@ -67,30 +68,35 @@ class UsualBackups:
         workloads = {spec.name: spec for spec in survey.stored_workloads() if spec.name not in pruned}
         workloads |= {spec.name: spec for stack in sent[1:] for spec in workloads_of(stack, cluster.name)}
         workloads |= {spec.name: spec for spec in survey.workloads}
+        pins = await self.pins.stored(cluster.name)
         return Surroundings(
             self.jobs.repositories,
             [*stacks.values()],
             [*workloads.values()],
-            await self.pins.stored(cluster.name),
-            await _addresses(survey),
+            pins,
+            {name for pin in pins.values() for name in (pin.address, pin.hostname)} | await _addresses(survey),
             has_sets=not (cluster.kind in CONTAINER_CLUSTERS or cluster.name in self.pins.shared),
         )
 
     async def _policy(self, survey: StackSurvey, around: Surroundings, *, is_rebuild: bool) -> StackPolicy | None:
-        """The implied policy, if any. An earlier one stays, so a second repository ends no backups."""
+        """The implied policy, if any. A second repository ends no backups, even of a stack that was removed."""
         stack = survey.spec.name
         possible = usual_policy.possible_repositories(survey.spec, around)
         earlier = survey.earlier_contents().backup
         if earlier and earlier.implied and earlier.to in possible:
             return earlier
+        record = self.records.of(stack)
         repository = usual_policy.usual_repository(survey.spec, around)
+        is_back = survey.before is None or survey.before.removed
+        if is_back and record.last_good and record.last_good.repository in possible:
+            repository = record.last_good.repository
         if is_rebuild and not repository:
             repository = await self._last_used(survey, possible)
         if not repository:
             return None
         now_s = self.clock.wall_s()
         keeping_all = usual_policy.implied_policy(stack, repository, now_s, has_backups=True)
-        if earlier is not None or self.records.of(stack).last_good is not None:
+        if earlier or record.last_good or record.active:
             return keeping_all
         # The plan takes the size from this measurement, so a repository that hangs does not double the wait.
         last_s, _ = await asyncio.gather(self._last_backup_s(survey, repository), self._size_bytes(survey, keeping_all))
@@ -107,15 +113,18 @@ class UsualBackups:
         cluster = survey.cluster.name
         stack = survey.spec.name
 
-        async def look() -> float | None:
-            pins = await self.pins.stored(cluster)
-            volumes = (mount.source for spec in survey.workloads for mount in spec.mounts)
-            homes = (pins[volume].node_id for volume in volumes if volume in pins)
-            node = next(homes, "") if self.jobs.repositories[repository].folder else ""
+        async def look_on(node: str) -> float | None:
             listing = await self.jobs.listing(cluster, node, repository, ListSets(stack))
             if isinstance(listing, JobFailure):
                 return 0.0 if listing.cause is Cause.NO_REPOSITORY else None
             return None if listing.unread else usual_policy.last_backup_s(listing, cluster, stack)
+
+        async def look() -> float | None:
+            nodes: list[str] = []
+            if self.jobs.repositories[repository].folder and survey.manager:
+                nodes = [node.id for node in await survey.manager.nodes() if is_open(node)]
+            times_s = await asyncio.gather(*map(look_on, nodes or [""]))  # a folder may differ on each node
+            return max(filter(None, times_s), default=None if None in times_s else 0.0)
 
         try:
             # This is not remembered: an install delivers the repository's secrets between its plan and its deploy.

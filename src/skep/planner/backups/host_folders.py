@@ -21,10 +21,13 @@ _OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(h
 """Paths that any new host has too. Monitoring agents mount them."""
 
 _FILE = re.compile(
-    r".*\.(cfg|cnf|conf|config|crt|csv|db|env|html|ini|js|json|key|log|pem|php|pid|properties|py|sh|socket|sql|sqlite3?"
-    r"|toml|txt|xml|ya?ml)|.*/([A-Z][a-z]+file|\.ht[a-z]+|\.[a-z]+rc)|/etc/(group|hosts|passwd)"
+    r".*[^/]\.(cfg|cnf|conf|config|crt|csv|db|env|html|ini|js|json|key|log|pem|php|pid|properties|py|sh|socket|sql"
+    r"|sqlite3?|toml|txt|xml|ya?ml)|.*/([A-Z][a-z]+file|\.env|\.ht[a-z]+|\.[a-z]+rc)|/etc/(group|hosts|passwd)"
 )
-"""Names of single files. A service can run on any node, so only the name tells. `/srv/example.org` is a folder."""
+"""Targets that are single files. A service can run on any node, so only the name tells.
+
+The application chooses the target, while a user may give a folder any name, such as `/srv/wiki.js`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,8 @@ def written_folders(specs: Iterable[WorkloadSpec]) -> Iterator[tuple[WorkloadSpe
         for mount in spec.mounts:
             source = _host_path(mount)
             target = posixpath.normpath(mount.target)
-            is_folder = source and _may_have_data(source) and not any(map(_FILE.fullmatch, (source, target)))
+            is_file = mount.type == "bind" and _FILE.fullmatch(target)
+            is_folder = source and _may_have_data(source) and not is_file
             if spec.stack and is_folder and not (mount.read_only or mount.disposable):
                 yield spec, HostFolder(spec.stack.service, source, target)
 

@@ -42,7 +42,7 @@ def set_faults(
         paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.has_jobs)
         yield from (Fault(_NEEDS_POLICY, path) for path in paths)
         return
-    if policy.to not in repositories:
+    if policy.to not in repositories and not policy.implied:  # it must not refuse a rollback, and a deploy replaces it
         yield repository_fault(policy.to, repositories, f"{_PATH}.to")
     if cluster.refusal or cluster.engines:
         why = cluster.refusal or "that needs a Swarm. On plain Engines, give each volume its own policy"

@@ -129,7 +129,7 @@ def on_new_swarm(stack: StackSpec, around: Surroundings, now_s: float) -> StackS
     return with_usual_times(stack, around, StackContents(), now_s)
 
 
-# --- Stacks that were deployed without these defaults
+# --- Stacks that were deployed without these defaults, or with another repository
 
 
 def waiting_volumes(stack: StackSpec, around: Surroundings) -> list[str]:
@@ -141,7 +141,9 @@ def waiting_volumes(stack: StackSpec, around: Surroundings) -> list[str]:
         own |= dict.fromkeys((member.volume for member in members), contents.backup)
     unscheduled = {name: policy for name, policy in own.items() if not (policy.schedule or policy.no_schedule)}
     volumes = [name for name, policy in unscheduled.items() if around.may_save(stack, policy.to)]
-    if contents.backup is None and usual_repository(stack, around):
+    policy = contents.backup
+    lacks_policy = policy is None or (policy.implied and policy.to not in around.repositories)
+    if lacks_policy and usual_repository(stack, around):
         volumes += uncovered_volumes(stack, around)
     return sorted(volumes)
 
