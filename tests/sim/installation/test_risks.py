@@ -60,6 +60,7 @@ DATA = stack("data:/data")
 RENAMED = stack("files:/data")
 ON_16 = stack(PGDATA, "postgres:16")
 ON_17 = stack(PGDATA, "postgres:17")
+AT_PARENT = stack("data:/var/lib/postgresql", "postgres:16")
 UNREADABLE = "PostgreSQL 17 cannot read the files of 16"
 PASSES = "passes passes passes"
 
@@ -69,6 +70,7 @@ MATRIX = {
     "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
     "major version": Edit(ON_16, ON_17, risk=UNREADABLE),
     "unmounted database": Edit(ON_16, stack("", "postgres:16"), risk="no longer have the data of volume shop_data"),
+    "database's parent": Edit(ON_16, AT_PARENT, risk="no longer find its database in volume shop_data"),
     "backed-up key": Edit(stack("data:/data", top=BACKED_UP), stack("files:/data", top=BACKED_UP)),
     "key": Edit(DATA, RENAMED),
     "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
@@ -80,6 +82,8 @@ VARIANTS = {
     "folder": Edit(DATA, stack("data:/data", name="store")),
     "unmounted": Edit(DATA, stack(), "warns warns warns", "no longer have the files of volume shop_data"),
     "unmounted, never used": Edit(stack("data:/data", deploy={"replicas": 0}), stack(), PASSES, "no longer have"),
+    "database elsewhere": Edit(ON_16, stack("data:/data", "postgres:16"), risk="no longer find its database"),
+    "database put back": Edit(AT_PARENT, ON_16, PASSES, "no longer"),
     "key, named once": Edit(DATA, RENAMED, risk="no longer"),
     "key and service": Edit(DATA, stack("files:/data", service="app")),
     "key and target": Edit(DATA, stack("files:/files")),

@@ -19,6 +19,7 @@ from skep.model.errors import NotFoundError, NotReadyError, RefusedError, Reject
 from skep.model.risks import FolderVolumes, Risk, RiskKind
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local
+from skep.planner.volumes.database_moves import database_moves
 from skep.planner.volumes.real_mounts import file_risks
 from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
@@ -49,12 +50,14 @@ class DataRisks:
         report = await self.mounts.for_request(cluster, {spec.name}, wanted=may_have_data)
         before = next((old for old in await self.pins.declared(cluster) if old.name == spec.name), None)
         logins = await self.logins.refused([spec], [before] if before else [], {})
+        moves = [*database_moves(before, spec)] if before else []
         return [
             *(change.risk for change in logins),
             *file_risks(report, spec, is_replaced=False),
             *await self.versions.risks(DatabaseChange(cluster, [spec])),
             *second_writer_risks(spec, before),
-            *(await self.unmounts(cluster, before, spec) if before else ()),
+            *(move.risk(spec) for move in moves),
+            *(await self.unmounts(cluster, before, spec, {move.mount.source for move in moves}) if before else ()),
         ]
 
     # --- Empty volumes

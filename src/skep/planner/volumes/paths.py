@@ -9,11 +9,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from skep.model.database_images import server_in
+from skep.model.images import repository
 from skep.model.json import list_at, object_at
 from skep.model.paths import FOLDER_LABEL, PATH_LABEL, mounted_paths
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
+from skep.planner.volumes.database_moves import database_moves, follows_database
 from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.swaps import naming_edit
 
@@ -89,13 +91,21 @@ def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec
     changes: list[PathChange] = []
     for new in wanted:
         if old := by_name.get(new.name):
-            changes += _of_mounts(old, new, old.mounts)
+            moves = _of_database(old, new)
+            moved = {move.volume for move in moves}
+            changes += moves
+            changes += _of_mounts(old, new, [mount for mount in old.mounts if mount.source not in moved])
             changes += _of_files(old, new)
             continue
         for old in left:
             dropped = [mount for mount in old.mounts if mount.source not in mounted and _mount_at(new, mount.target)]
             changes += _of_mounts(old, new, dropped)
+            changes += _of_database(old, new) if repository(old.image) == repository(new.image) else ()
     return changes
+
+
+def _of_database(old: WorkloadSpec, new: WorkloadSpec) -> list[PathChange]:
+    return [_change(new, move.effect, move.remedy, move.mount.source) for move in database_moves(old, new)]
 
 
 def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) -> Iterator[PathChange]:
@@ -103,7 +113,7 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
     for before in mounts:
         after = _mount_at(new, before.target)
         has_data = before.source and not (before.read_only or before.disposable)
-        if not has_data or (after and after.source == before.source):
+        if not has_data or (after and after.source == before.source) or follows_database(old, new, before):
             continue
         old_path = mounted_paths(old).get(before.target, "")
         new_path = mounted_paths(new).get(after.target, "") if after else ""

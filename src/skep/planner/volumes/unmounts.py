@@ -6,7 +6,7 @@ from skep.model.databases import has_former_mount
 from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.volumes.checks import data_mounts
-from skep.planner.volumes.databases import database_volumes
+from skep.planner.volumes.database_moves import follows_database
 
 
 def lost_mounts(old: WorkloadSpec, new: WorkloadSpec) -> list[Mount]:
@@ -14,16 +14,11 @@ def lost_mounts(old: WorkloadSpec, new: WorkloadSpec) -> list[Mount]:
     read = (mount for mount in old.mounts if mount.type == "volume" and mount.read_only and not mount.disposable)
     kept = {_place(mount) for mount in new.mounts}
     lost = (mount for mount in (*data_mounts(old), *read) if mount.source and _place(mount) not in kept)
-    return [mount for mount in lost if not _follows_database(old, new, mount)]
+    return [mount for mount in lost if not follows_database(old, new, mount)]
 
 
 def _place(mount: Mount) -> tuple[str, ...]:
     return tuple(map(posixpath.normpath, (mount.source, mount.subpath, mount.target)))
-
-
-def _follows_database(old: WorkloadSpec, new: WorkloadSpec, mount: Mount) -> bool:
-    """Whether a database's volume moves with a change of its image, as PostgreSQL 18 asks."""
-    return old.image != new.image and mount.source in database_volumes(old) & database_volumes(new)
 
 
 def unmount_risk(new: WorkloadSpec, lost: Mount) -> Risk:
