@@ -13,13 +13,14 @@ from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.model.engine import Volume
 from skep.model.risks import Road
 from tests.fakes.restic import REPOSITORY
-from tests.sim.installation.roads import WITH_FILES, Roads, Stacks
+from tests.sim.installation.roads import WITH_FILES, Roads, Stacks, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.source.followed import BAD, BOB
 from tests.sim.stack_files import SHOP
 
 ROADS = (Road.INSTALL, Road.PUSH, Road.BY_HAND)
 BACKED_UP = {"backup": {"to": REPOSITORY.name}}
+UNSAVED = {"backup": False}
 COMPOSE = {"compose": True}
 PGDATA = "data:/var/lib/postgresql/data"
 
@@ -93,7 +94,9 @@ VARIANTS = {
     "disposable": Edit(stack("cache:/data"), RENAMED, PASSES),
     "never used": Edit(stack("data:/data", deploy={"replicas": 0}), RENAMED, PASSES),
     "copied folder": Edit(DATA, {**DATA, **stack("data:/data", name="store")}, PASSES),
-    "unrelated": Edit(DATA, stack("files:/files", service="app"), "warns warns warns"),
+    "unrelated": Edit(
+        stack("data:/data", top=UNSAVED), stack("files:/files", service="app", top=UNSAVED), "warns warns warns"
+    ),
     "backed-up unrelated": Edit(
         stack("data:/data", top=BACKED_UP), stack("files:/files", service="app", top=BACKED_UP)
     ),
@@ -217,13 +220,29 @@ def test_a_new_stack_after_a_removal_is_only_warned(roads: Roads, road: Road) ->
     assert warnings(result.told, "`name: shop_data`")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("road", ROADS[:2])
-def test_a_volume_that_a_user_has_filled_is_not_empty(roads: Roads, road: Road) -> None:
+@pytest.mark.parametrize("road", [ROADS[0], *(pytest.param(road, marks=pytest.mark.slow) for road in ROADS[1:])])
+def test_a_switch_to_a_volume_that_exists_needs_the_name_of_the_live_one(roads: Roads, road: Road) -> None:
     roads.start(road, DATA)
     [node] = roads.site.swarm.nodes.values()
     node.host.volumes["shop_files"] = Volume("shop_files", {}, 0.0)
+    blocked = roads.send(road, RENAMED)
+    assert not blocked.has_succeeded
+    assert "would use volume shop_files at /data, and no longer the data in volume shop_data" in blocked.told
+    assert losses_in(blocked.told) == ["shop_data"]
+    roads.accept(blocked, road, RENAMED)
     assert roads.send(road, RENAMED).has_succeeded
+    assert losses_in(roads.send(road, DATA).told) == ["shop_files"]
+
+
+@pytest.mark.slow
+def test_a_new_volume_elsewhere_does_not_hide_a_switch(roads: Roads) -> None:
+    roads.start(Road.INSTALL, stack("data:/data", top=UNSAVED))
+    [node] = roads.site.swarm.nodes.values()
+    node.host.volumes["shop_files"] = Volume("shop_files", {}, 0.0)
+    after = stack("files:/data", top=UNSAVED)
+    after["shop"]["services"]["app"] = {"image": "web:1", "volumes": ["more:/more"]}
+    after["shop"]["volumes"]["more"] = {}
+    assert losses_in(roads.send(Road.INSTALL, after).told) == ["shop_data"]
 
 
 @pytest.mark.slow

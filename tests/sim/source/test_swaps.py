@@ -74,14 +74,15 @@ async def test_the_hold_outlasts_the_old_stack_later_commits_and_the_leader(site
 
 
 @scenario
-async def test_a_renamed_key_is_held_until_its_volume_is_pinned(site: Followed) -> None:
+async def test_a_pin_of_the_new_volume_is_no_consent_to_a_renamed_key(site: Followed) -> None:
     await open_shop(site)
     assert (await site.push(with_data("shop", "files")), await site.generation()) == ("failed", 1)
     assert "`name: shop_data` to volume files of stack shop" in await site.detail()
     [node] = site.swarm.nodes
     await site.core.volumes.pin(VolumeRequest("shop_files", "ann"), node)
     await site.sleep(60)
-    assert (await site.result(), await volumes(site)) == ("synced", {"shop_data", "shop_files"})
+    assert (await site.result(), await site.generation()) == ("failed", 1)
+    assert "--accept-loss shop_data" in await site.detail()
 
 
 @scenario

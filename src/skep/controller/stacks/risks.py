@@ -37,6 +37,7 @@ from skep.planner.volumes.swaps import (
     swapped_stacks,
     volume_uses,
 )
+from skep.planner.volumes.unmounts import switched_volumes
 from skep.specs.canonical import to_json
 
 
@@ -148,7 +149,8 @@ class StackRisks:
             is_told = {use.volume for use in own.dropped} <= {change.volume for change in paths}
             if survey.spec.name in swapped_stacks(own) and not is_told:
                 risks.append(swap_risk(kind, own, lacking))
-                told.update(use.volume for use in own.dropped)
+                switched = switched_volumes(running, survey.workloads) if kind is RiskKind.VOLUME_UNUSED else set()
+                told.update({use.volume for use in own.dropped} - switched)  # a warning must not hide their block
         risks += await self._of_lost_mounts(survey, told)
         return [*risks, *await self._of_invalid_stacks(survey, folder, volume_uses(running))]
 

@@ -1,6 +1,8 @@
 """Finds the mounts that a service loses. Their files stay on the node, but the service no longer sees them."""
 
 import posixpath
+from collections.abc import Iterable
+from itertools import product
 
 from skep.model.databases import has_former_mount
 from skep.model.risks import Risk, RiskKind
@@ -17,13 +19,24 @@ def lost_mounts(old: WorkloadSpec, new: WorkloadSpec) -> list[Mount]:
     return [mount for mount in lost if not follows_database(old, new, mount)]
 
 
+def switched_volumes(deployed: Iterable[WorkloadSpec], wanted: Iterable[WorkloadSpec]) -> set[str]:
+    """The written volumes whose target gets another source."""
+    pairs = ((old, new) for old, new in product(deployed, wanted) if old.name == new.name)
+    return {mount.source for old, new in pairs for mount in lost_mounts(old, new) if _successor(new, mount)}
+
+
 def _place(mount: Mount) -> tuple[str, ...]:
     return tuple(map(posixpath.normpath, (mount.source, mount.subpath, mount.target)))
 
 
 def unmount_risk(new: WorkloadSpec, lost: Mount) -> Risk:
     """The risk of one of the `lost_mounts`."""
-    source = f"volume {lost.source}" if lost.type == "volume" else lost.source
+    path = f"services.{new.stack.service}.volumes" if new.stack else ""
+    if other := _successor(new, lost):
+        text = f"{new.name} would use {_source(other)} at {other.target}, and no longer the data in {_source(lost)}"
+        remedy = f"To keep the data, mount {_source(lost)} there again"
+        return Risk(RiskKind.VOLUME_REPLACED, text, path, (lost.source,), remedy=remedy)
+    source = _source(lost)
     if lost.subpath:
         source = f"{lost.subpath} in {source}"
     text = f"{new.name} would no longer have the files of {source} at {lost.target}"
@@ -31,12 +44,21 @@ def unmount_risk(new: WorkloadSpec, lost: Mount) -> Risk:
         mount.target for mount in new.mounts if (mount.source, mount.subpath) == (lost.source, lost.subpath)
     ]:
         text += f", but only at {' and '.join(targets)}"
-    return Risk(
-        RiskKind.MOUNT_LOST,
-        text,
-        f"services.{new.stack.service}.volumes" if new.stack else "",
-        remedy=_remedy(new, posixpath.normpath(lost.target)),
+    return Risk(RiskKind.MOUNT_LOST, text, path, remedy=_remedy(new, posixpath.normpath(lost.target)))
+
+
+def _successor(new: WorkloadSpec, lost: Mount) -> Mount | None:
+    """The mount of another source that takes the place of a written volume. Its files may be stale, or missing."""
+    if lost.type != "volume" or lost.read_only:
+        return None
+    others = (mount for mount in new.mounts if mount.source not in ("", lost.source))
+    return next(
+        (mount for mount in others if posixpath.normpath(mount.target) == posixpath.normpath(lost.target)), None
     )
+
+
+def _source(mount: Mount) -> str:
+    return f"volume {mount.source}" if mount.type == "volume" else mount.source
 
 
 def _remedy(new: WorkloadSpec, target: str) -> str:
