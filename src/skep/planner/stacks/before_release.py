@@ -14,6 +14,7 @@ from skep.model import suggest
 from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.durations import time_text
 from skep.model.remarks import Remark
+from skep.model.service_roles import is_one_shot
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents, StackService
@@ -34,24 +35,31 @@ AHEAD_OF_COPIES_S = 30.0
 
 
 def changed_images(
-    plans: Sequence[ServicePlanView], wanted: Sequence[WorkloadSpec], stored: Mapping[str, WorkloadSpec]
+    plans: Sequence[ServicePlanView],
+    wanted: Sequence[WorkloadSpec],
+    stored: Mapping[str, WorkloadSpec],
+    awaited: Collection[str] = (),
 ) -> list[str]:
-    """The services that get another image. `stored` are the stack's workloads, by name.
+    """The services that get another image, and the jobs that run. `stored` are the stack's workloads, by name.
 
-    A service that joins a running stack counts if its image is new to the stack, as that of a migration may be.
-    So does a completed job that returns, which it does only with another spec or image.
+    A service that joins a running stack counts if it is a job, or if its image is new to the stack.
     """
     images = {spec.image for spec in stored.values()}
     specs = {spec.name: spec for spec in wanted}
+    jobs = {spec.name for spec in wanted if _is_job(spec, awaited)}
     runs = any(plan.change != "created" for plan in plans)
 
     def is_changed(plan: ServicePlanView) -> bool:
-        if plan.change != "created":
-            return any(field.field == "Image" for field in plan.fields)
-        spec = specs[plan.name]
-        return runs and (spec.image not in images or (spec.name in stored and spec.restart.is_one_shot))
+        if plan.change == "created":
+            return runs and (specs[plan.name].image not in images or plan.name in jobs)
+        return any(field.field == "Image" for field in plan.fields) or bool(plan.restarts and plan.name in jobs)
 
     return [plan.name for plan in plans if is_changed(plan)]
+
+
+def _is_job(spec: WorkloadSpec, awaited: Collection[str]) -> bool:
+    origin = spec.stack
+    return origin is not None and (origin.service in awaited or is_one_shot(origin.body, origin.options))
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,11 +103,11 @@ def backup_scope(
 
 
 def backup_note(policy: StackPolicy, scope: BackupScope, changed: Sequence[str], *, follows_failure: bool) -> Remark:
-    """The plan's note on the backup before a release. `changed` are the services with new images.
+    """The plan's note on the backup before a release. `changed` are the services with new images, and the jobs.
 
     It is routine if a backup is certain, and nothing yet speaks against its files.
     """
-    cause = f"for the image of {', '.join(changed)}"
+    cause = f"for the release of {', '.join(changed)}"
     whole = f"the stack is first backed up to {policy.to} as it runs now, {cause}"
     if policy.before_release is True or not (scope.has_files and scope.dumps):
         return Remark(whole, is_routine=True)
