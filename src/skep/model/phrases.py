@@ -89,6 +89,8 @@ FIX_DEPLOY = "fix the stack file, or use `skep rollback` or `skep stack retry`"
 CHANGE_OR_RETRY = "change the spec, or use skep workload retry"
 _STORED_FIX_DEPLOY = "fix the stack file, or use skep stack rollback or retry"
 """FIX_DEPLOY in the conditions that earlier releases have stored."""
+_ADVICE = (FIX_RELEASE, FIX_DEPLOY, CHANGE_OR_RETRY, _STORED_FIX_DEPLOY)
+FIX_LEFT_JOB = "the stack was rolled back: fix the job, and deploy the stack"
 
 
 def with_advice(message: str, advice: str) -> str:
@@ -98,8 +100,15 @@ def with_advice(message: str, advice: str) -> str:
 
 def without_advice(message: str) -> str:
     """A workload's message for its stack, which has its own advice."""
-    for advice in (FIX_RELEASE, FIX_DEPLOY, CHANGE_OR_RETRY, _STORED_FIX_DEPLOY):
+    for advice in (*_ADVICE, FIX_LEFT_JOB):
         message = message.replace(with_advice("", advice), "")
+    return message
+
+
+def with_other_advice(message: str, advice: str) -> str:
+    """Replace the advice that `with_advice` has appended, if any."""
+    for usual in _ADVICE:
+        message = message.replace(with_advice("", usual), with_advice("", advice))
     return message
 
 

@@ -20,6 +20,7 @@ from skep.controller.node_facts.database_images import DatabaseImages
 from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import running_revisions
+from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
@@ -259,7 +260,7 @@ class ClusterVolumes:
             if (self.observations.made_in(document.key) or spec.cluster) in ("", cluster):
                 user = await self._user(stored, document, spec)
                 if user.is_managed or not user.is_bystander:
-                    found[spec.name] = _Declared(spec, user, _is_job(stored, spec))
+                    found[spec.name] = _Declared(spec, user, await self._runs_once(stored, document, spec))
         return found
 
     async def _user(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> VolumeUser:
@@ -271,7 +272,7 @@ class ClusterVolumes:
         should_run = has_replicas and not stopped_by(document) and not is_unmanaged
         is_starting = any(entry.kind is not ActionKind.STOP for entry in record.ledger.entries)
         has_noticed = seen is not None and seen.desired.stopped and not is_starting
-        is_job = _is_job(stored, spec) or bool(record.ledger.completed)
+        is_job = await self._runs_once(stored, document, spec) or bool(record.ledger.completed)
         has_damaged_volume = any(keeps_stopped(volume, spec) for volume in self._damaged(stored))
         return VolumeUser(
             spec.name,
@@ -284,6 +285,11 @@ class ClusterVolumes:
             is_unsettled=document.removed or (has_replicas and not is_unmanaged and not has_noticed),
             is_bystander=not disturbs(stored, spec),
         )
+
+    async def _runs_once(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> bool:
+        """Like `_is_job`, also after a rollback, since which no service waits for the job."""
+        stack = await self.catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
+        return _is_job(stored, spec) or is_left_job(document, stack)
 
     def _damaged(self, stored: StoredTransfer) -> list[StoredTransfers]:
         """The documents of the half-restored volumes on which no service starts, even after this transfer."""

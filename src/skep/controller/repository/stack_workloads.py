@@ -8,6 +8,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import adopts, current_deploy, stack_of
 from skep.controller.repository.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.stack import StackOrigin
 from skep.model.text_cache import cache_while_kept
 from skep.model.views import KeyView
 from skep.planner.stacks.deploy import ServiceFacts
@@ -36,9 +37,21 @@ def workload_key(stack: str, service: str) -> Key:
 
 def is_kept(workload: SpecDocument, stack: SpecDocument) -> bool:
     """Whether a rollback of its stack leaves this workload as it is."""
-    spec = None if workload.removed or workload.fault else spec_of(workload.spec)
-    origin = spec.stack if isinstance(spec, WorkloadSpec) else None
+    origin = _origin(workload)
     return origin is not None and stack_jobs.is_kept(origin.service, origin, stack.history)
+
+
+def is_left_job(workload: SpecDocument, stack: SpecDocument | None) -> bool:
+    """Whether the workload is a job that a rollback of its stack has kept, and that no deploy has reached since."""
+    if stack is None or stack.fault or (origin := _origin(workload)) is None:
+        return False
+    is_left = origin.service in current_deploy(stack).abandoned_jobs or stack_jobs.is_left_behind(stack, workload)
+    return is_left and stack_jobs.is_job(origin.service, origin, stack.history)
+
+
+def _origin(workload: SpecDocument) -> StackOrigin | None:
+    spec = None if workload.removed or workload.fault else spec_of(workload.spec)
+    return spec.stack if isinstance(spec, WorkloadSpec) else None
 
 
 class OwnedWorkloads:

@@ -12,7 +12,9 @@ from skep.controller.repository.build_commits import BuildCommits
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import shown_spec
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.status.history_views import history_view
+from skep.controller.status.left_jobs import as_left_job
 from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.overview.replicas import ObjectState
@@ -109,7 +111,7 @@ class Status:
         return await self._completed(view, document), at_s
 
     async def _completed(self, view: KeyView, document: SpecDocument) -> KeyView:
-        """Add the builds' commits, and a stack's commit and URLs, or a workload's schedule and URL."""
+        """Add the builds' commits, and a stack's commit and URLs, or a workload's schedule, URL and advice as a job."""
         if self.commit_of and document.key.kind is Kind.STACK:
             view = replace(view, commit=await self.commit_of(document, view))
         if document.key.kind is Kind.STACK:
@@ -118,6 +120,9 @@ class Status:
             commits = await self._commits.of_revisions(document.history[:1])
             view = replace(view, image_commit=",".join(commits.get(document.generation, ())))
             self._built.add(document.key)
+        if document.owner and not view.converged:
+            stack = await self._catalog.get(Key(Kind.STACK, document.owner.stack))
+            view = as_left_job(view) if is_left_job(document, stack) else view
         schedule = await self._schedules.of(document)
         url = self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view

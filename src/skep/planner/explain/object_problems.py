@@ -26,6 +26,7 @@ from skep.planner.explain.reasons import (
     DOWN_IN_RELEASE,
     ELSEWHERE,
     FAILED_ACTIONS,
+    LEFT_JOB,
     NEVER,
     PULL_ADVICE,
     PULL_LIMIT,
@@ -85,6 +86,8 @@ class ObjectFacts:
     blocked: only a user can end its hold.
     stable: all members have been healthy for long enough to end a crash loop.
     is_rolled_back: its stack was rolled back, so the files may still have the release that was left.
+    is_left_job: it is a job that this rollback has kept, and only a deploy runs it again.
+    stack_generation: that of the stack's deploy which has written it, or 0.
     scaling: only its count has changed since it was last complete.
     restarting: its generation is a restart.
     vanished: its service was removed together with the rest of its stack.
@@ -107,6 +110,8 @@ class ObjectFacts:
     stable: bool = False
     can_roll_back: bool = False
     is_rolled_back: bool = False
+    is_left_job: bool = False
+    stack_generation: int = 0
     scaling: bool = False
     restarting: bool = False
     vanished: bool = False
@@ -199,7 +204,13 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         return _loop_rule(facts, stated, cause)
     if reason == "Updating" and _is_down_in_release(facts):
         return DOWN_IN_RELEASE
-    return _failed_deploy_rule(stated) if reason == "DeployFailed" else RULES[reason]
+    return _failed_deploy_rule(stated) if reason == "DeployFailed" else _plain_rule(facts, reason)
+
+
+def _plain_rule(facts: ObjectFacts, reason: str) -> Rule:
+    """The reason's own rule, unless its advice would be to retry or to roll back a job that is left already."""
+    has_failed = reason in ("RevisionFailed", "Failed", "RetriesExhausted")
+    return LEFT_JOB if has_failed and facts.is_left_job else RULES[reason]
 
 
 def _is_down_in_release(facts: ObjectFacts) -> bool:
@@ -352,6 +363,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "owner": owner,
         "image": view.image,
         "generation": view.generation,
+        "deployed": facts.stack_generation or view.generation,
         "commit": f" (commit {view.image_commit})" if view.image_commit else "",
         "release": facts.release.generation if facts.release else view.generation,
         "change": f"scaling to {count}" if facts.scaling else rollout,

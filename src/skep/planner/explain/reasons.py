@@ -98,7 +98,7 @@ RULES = {
         "skep volume ls",
         "skep continues when the machine holds no pinned volume",
     ),
-    "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation}{commit} failed", _FIX_RELEASE, _UNDO, ""),
+    "RevisionFailed": Rule(AT_ONCE, "the release of generation {deployed}{commit} failed", _FIX_RELEASE, _UNDO, ""),
     "Failed": Rule(AT_ONCE, "the job failed{commit}", _FIX_AND_RETRY, _LOGS, ""),
     "RetriesExhausted": Rule(AT_ONCE, "no restart attempts are left{commit}", _FIX_AND_RETRY, _LOGS, ""),
     "ServerExited": Rule(
@@ -211,6 +211,10 @@ PULL_LIMIT = Rule(
 )
 
 TAKE_LEAD = "skep leader take"
+LEFT_JOB = Rule(
+    AT_ONCE, "the job of generation {deployed}{commit} failed, and its stack was rolled back", "{correct}.", _LOGS, ""
+)
+
 ELSEWHERE = Rule(
     AT_ONCE,
     "its machines live on another server",

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller.loop.backend import UnavailableActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
 from skep.controller.repository.revisions import must_not_run
+from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.status.overview.readers import cores
 from skep.controller.status.overview.releases import is_rolled_back, is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
@@ -174,6 +175,8 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         vanished=record.vanished == document.generation,
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
         is_rolled_back=is_rolled_back(state),
+        is_left_job=not state.view.converged and is_left_job(document, state.stack),
+        stack_generation=document.owner.generation if document.owner else 0,
         scaling=is_scaling(state),
         restarting=document.restarted is not None and document.restarted.generation == document.generation,
         release=undoable_release(state) if is_crashing else None,

@@ -1,0 +1,113 @@
+"""A user whose `x-skep.release` fails, and who then runs the commands that skep prints."""
+
+import asyncio
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from skep.cli import polling, transfer_wait
+from skep.cli.errors import CommandError
+from skep.cli.install.repositories import deliver_repositories
+from tests.sim.installation.data_site import Shown, run
+from tests.sim.installation.test_rebuild import Admin, new_site
+
+JOB = "shop_web-release"
+
+
+class Shop:
+    """A stack whose service `web` has a volume and a release command."""
+
+    def __init__(self, admin: Admin) -> None:
+        self.admin = admin
+        self._started: set[str] = set()
+
+    def deploy(self, release: str = "", image: str = "web:1") -> str:
+        """Deploy the stack, and return the error, if any."""
+        web = {"image": image, "volumes": ["uploads:/uploads"], **({"x-skep": {"release": release}} if release else {})}
+        self.admin.write("shop", top={"volumes": {"uploads": {}}}, web=web)
+        try:
+            self.admin.install()
+        except CommandError as error:
+            return str(error)
+        return ""
+
+    def run(self, command: str) -> Shown:
+        return run(self.admin, command.removeprefix("skep "), is_terminal=False)
+
+    def succeed(self, command: str) -> str:
+        shown = self.run(command)
+        assert shown.code == 0, shown.text
+        return shown.text
+
+    def runs(self) -> int:
+        """The number of times that the job has started."""
+        self.admin.run(asyncio.sleep(30))
+        tasks = self.admin.site.site.swarm.services.named(JOB).tasks
+        self._started |= {task.id for task in tasks if task.started_s is not None}
+        return len(self._started)
+
+    def backups(self) -> int:
+        return len(self.admin.get("/v1/stacks/shop/backups")["sets"])
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    with new_site(tmp_path) as admin:
+        time = SimpleNamespace(time=admin.site.clock.wall_s, monotonic=polling.time.monotonic, sleep=admin.sleep)
+        monkeypatch.setattr(transfer_wait, "time", time)
+        assert not deliver_repositories(admin, admin.settings)
+        shutil.rmtree(admin.folder.stacks_path / "wiki")
+        admin.site.sim.world.registry["web:2"] = f"sha256:{'2' * 64}"
+        shop = Shop(admin)
+        assert not shop.deploy()
+        admin.add_row("first")
+        yield shop
+
+
+def roll_back_migration(shop: Shop, image: str = "web:2") -> str:
+    """Return the output of the rollback of generation 4, which is the job's second release."""
+    assert not shop.deploy(image="web:2")
+    assert not shop.deploy("exit 0")
+    assert shop.deploy("exit 1", image)
+    return shop.succeed("skep rollback shop --wait")
+
+
+@pytest.mark.parametrize("image", ["web:1", pytest.param("web:2", marks=pytest.mark.slow)])
+def test_the_restore_that_a_rollback_prints_works(shop: Shop, image: str) -> None:
+    told = roll_back_migration(shop, image)
+    [restore] = {*re.findall(r"the data was not rolled back.*`(skep stack restore [^`]+)`", told)}
+    assert "is restored from backup" in shop.succeed(f"{restore} --yes")
+    assert shop.runs() == 2
+    assert "retry" not in shop.succeed("skep status")
+
+
+@pytest.mark.slow
+def test_a_backup_does_not_wait_for_a_rolled_back_job(shop: Shop) -> None:
+    roll_back_migration(shop)
+    assert "is backed up" in shop.succeed("skep stack backup shop --wait")
+    assert shop.runs() == 2
+
+
+@pytest.mark.slow
+def test_a_deploy_backs_up_if_it_runs_a_job(shop: Shop) -> None:
+    assert not shop.deploy("exit 0")
+    assert shop.backups() == 1
+    assert not shop.deploy("exit 0")
+    assert shop.backups() == 1
+    assert not shop.deploy("migrate; exit 0")
+    assert shop.backups() == 2
+
+
+def test_the_only_advice_for_a_rolled_back_job_is_a_deploy(shop: Shop) -> None:
+    roll_back_migration(shop)
+    status = shop.succeed("skep status")
+    assert "the job of generation 4 failed, and its stack was rolled back" in status
+    for text in (status, shop.succeed("skep ps"), shop.succeed(f"skep workload describe {JOB}")):
+        assert "deploy" in text
+        assert not re.search("retry|skep rollback", text), text
+    assert not shop.deploy("exit 0", "web:2")
+    assert JOB not in shop.succeed("skep status").partition("Needs you")[2]
