@@ -21,7 +21,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
-from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads
 from skep.model import service_stop
 from skep.model.backup_policy import BackupPolicy, StackPolicy
 from skep.model.copy_marks import Mark, labels_with, marks_on
@@ -194,14 +194,15 @@ class Pins:
         return [spec for spec in await self.workloads(cluster) if spec.mounts]
 
     async def workloads(self, cluster: str) -> list[WorkloadSpec]:
-        """Like `declared`, with the workloads that have no mounts."""
+        """Like `declared`, with the workloads that have no mounts. A scaled service has its present count."""
         documents = [document for document in await self._catalog.list() if not (document.removed or document.fault)]
-        specs = {
-            document.key.name: spec_of(document.spec) for document in documents if document.key.kind is Kind.WORKLOAD
-        }
+        stored = {document.key.name: document for document in documents if document.key.kind is Kind.WORKLOAD}
+        specs = {name: spec_of(document.spec) for name, document in stored.items()}
         for stack in (document for document in documents if document.key.kind is Kind.STACK):
             place = getattr(spec_of(stack.spec), "cluster", "") or cluster
-            specs |= {spec.name: spec for spec in wanted_workloads(stack.spec, place).values()}
+            for spec in wanted_workloads(stack.spec, place).values():
+                count = scaled_count(stack, stored.get(spec.name), spec)
+                specs[spec.name] = replace(spec, count=count) if count else spec
         workloads = (spec for spec in specs.values() if isinstance(spec, WorkloadSpec))
         return [spec for spec in workloads if spec.cluster in ("", cluster)]
 

@@ -49,6 +49,15 @@ def is_left_job(workload: SpecDocument, stack: SpecDocument | None) -> bool:
     return is_left and stack_jobs.is_job(origin.service, origin, stack.history)
 
 
+def scaled_count(stack: SpecDocument, workload: SpecDocument | None, wanted: WorkloadSpec) -> int:
+    """The count that a user has given the service since the stack's newest deploy, or 0. A count of 0 is a stop."""
+    if workload is None or workload.removed or workload.fault or workload.owner is None:
+        return 0
+    spec = spec_of(workload.spec)
+    is_deployed = (workload.owner.stack, workload.owner.generation) == (stack.key.name, stack.generation)
+    return spec.count if isinstance(spec, WorkloadSpec) and is_deployed and spec.count != wanted.count else 0
+
+
 def _origin(workload: SpecDocument) -> StackOrigin | None:
     spec = None if workload.removed or workload.fault else spec_of(workload.spec)
     return spec.stack if isinstance(spec, WorkloadSpec) else None

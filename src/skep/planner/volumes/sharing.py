@@ -86,7 +86,7 @@ def _own_writers(spec: WorkloadSpec) -> tuple[str, str]:
     if spec.mode == "global" or spec.count == 1:
         setting = "`deploy.update_config.order: stop-first`" if spec.stack else "`Updating: {MaxSurge: 0}`"
         return f"the old and the new container of {spec.name}", f"Give it {setting}"
-    remedy = "Keep one replica. Replicas that copy their data to each other each need their own volume or node"
+    remedy = "Keep one replica. For replication, give each replica its own volume or node"
     return f"the replicas of {spec.name}", remedy
 
 
