@@ -138,6 +138,13 @@ def logs(workload: str, stack: str = "") -> str:
     return f"skep logs {stack} {_service(workload, stack)}" if stack else f"skep workload logs {workload}"
 
 
+def execute(workload: str, stack: str, command: str) -> str:
+    """Run a command in a replica of a workload, which is named as in `logs`."""
+    return (
+        f"skep exec {stack} {_service(workload, stack)} -- {command}" if stack else f"skep exec {workload} -- {command}"
+    )
+
+
 def restart(workload: str, stack: str = "") -> str:
     """Replace the replicas of a workload, which is named as in `logs`."""
     return f"skep restart {stack} {_service(workload, stack)}" if stack else f"skep workload restart {workload}"

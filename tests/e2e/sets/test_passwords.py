@@ -50,7 +50,7 @@ def test_the_printed_statement_makes_the_login_pass(
     [change] = login_changes([new], [old], {})
     [way_back] = login_changes([old], [new], {})
     assert (is_accepted(server, change), is_accepted(server, way_back)) == (False, True)
-    server.sql(statement_in(change.remedy, NEW) + ";")
+    server.sql(statement_in(change.remedy, NEW))
     assert (is_accepted(server, change), is_accepted(server, way_back)) == (True, False)
 
 

@@ -8,6 +8,7 @@ first changed the password in the database passes without a flag.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from skep.model import suggest
 from skep.model.builds import is_build
 from skep.model.database_images import server_in
 from skep.model.database_servers.record import SETTING
@@ -54,6 +55,7 @@ class Account:
 
     login: a script that exits unless the server accepts `$user` with `$password` for the database `$name`.
     statement: changes the password.
+    client: the command that takes the statement. Both have the placeholders USER and PASSWORD.
     """
 
     user: tuple[str, ...] = ()
@@ -61,6 +63,7 @@ class Account:
     database: tuple[str, ...] = ()
     login: str
     statement: str
+    client: str
 
     @property
     def script(self) -> str:
@@ -73,25 +76,29 @@ ACCOUNTS = (
         password=("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD"),
         database=("POSTGRES_DB", "POSTGRESQL_DATABASE"),
         login=_POSTGRES_LOGIN,
-        statement="ALTER USER CURRENT_USER PASSWORD 'PASSWORD'",
+        statement="ALTER USER CURRENT_USER PASSWORD 'PASSWORD';",
+        client="psql -U USER postgres",
     ),
     Account(
         password=("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"),
         login=_MYSQL_LOGIN,
-        statement="ALTER USER 'root'@'%' IDENTIFIED BY 'PASSWORD', 'root'@'localhost' IDENTIFIED BY 'PASSWORD'",
+        statement="ALTER USER 'root'@'%' IDENTIFIED BY 'PASSWORD', 'root'@'localhost' IDENTIFIED BY 'PASSWORD';",
+        client="mysql -u root -p",
     ),
     Account(
         user=("MARIADB_USER", "MYSQL_USER"),
         password=("MARIADB_PASSWORD", "MYSQL_PASSWORD"),
         database=("MARIADB_DATABASE", "MYSQL_DATABASE"),
         login=_MYSQL_LOGIN,
-        statement="ALTER USER 'USER'@'%' IDENTIFIED BY 'PASSWORD'",
+        statement="ALTER USER 'USER'@'%' IDENTIFIED BY 'PASSWORD';",
+        client="mysql -u root -p",
     ),
     Account(
         user=("MONGO_INITDB_ROOT_USERNAME",),
         password=("MONGO_INITDB_ROOT_PASSWORD",),
         login=_MONGO_LOGIN,
         statement="db.getSiblingDB('admin').changeUserPassword('USER', 'PASSWORD')",
+        client="mongosh -u USER",
     ),
 )
 
@@ -170,11 +177,26 @@ def _change(
             content = contents.get(setting.source, b"").decode(errors="replace").rstrip("\n")
             env.append(f"{name}={setting.value or content}")
     login = ExecRequest(("sh", "-c", account.script), env=tuple(env))
-    remedy = f"Give the database that password, with the statement `{account.statement}`"
+    remedy = _password_remedy(account, old, after["SKEP_USER"].variable, after["SKEP_PASSWORD"].variable)
     if changed != ["SKEP_PASSWORD"]:
         remedy = "Keep the earlier values, or create that account and database in the server"
     variables = [after[name].variable or before[name].variable for name in changed]
     return LoginChange(new, old, variables, login if is_known else None, remedy)
+
+
+def _password_remedy(account: Account, old: WorkloadSpec, user: str, password: str) -> str:
+    """The steps that change the password in the server. `user` and `password` are the variables that are set."""
+    client = account.client if user else account.client.replace("USER", "postgres")
+    if server_in(old.image) == "mariadb" or password.startswith("MARIADB_"):
+        client = client.replace("mysql", "mariadb")
+    command = suggest.execute(old.name, old.stack.stack if old.stack else "", client)
+    placeholders = f"Replace PASSWORD by the password that {password} gives after this change"
+    if user:
+        placeholders += f", and USER by the name from {user}"
+    return (
+        f"Change the password in the database: open `{command}`, and run the statement `{account.statement}`. "
+        f"{placeholders}"
+    )
 
 
 def _setting(spec: WorkloadSpec, variables: Sequence[str]) -> _Setting:
