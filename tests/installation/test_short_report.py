@@ -205,6 +205,7 @@ def test_a_failed_migration_leaves_the_old_version_serving(shop: Shop) -> None:
         "  The old version runs in worker.",
         "  skep does not roll back by itself, because the job migrate may have changed data.",
         "  The release may have migrated data. Backup ID has the data from before it.",
+        "  To return to that data, run `skep rollback shop --wait`, which prints the restore.",
         FIX,
     ]
     shop.services["migrate"]["command"] = ["exit 0"]

@@ -43,13 +43,27 @@ def aftermath(
         if any(domain.is_down for domain in found) and (ways := ways_out(stack, views)):
             yield from ways
         elif not is_undone:
+            yield from data_note(stack) if _may_have_changed_data(stack) else ()
             yield from ways_back(client, [stack])
+
+
+def data_note(stack: KeyView) -> Iterator[str]:
+    """The line that names the backup from before a failed release, if that has begun and may have changed data."""
+    deploy = stack.get("deploy")
+    has_begun = any(member["life"] not in ("waiting", "orphaned", "unmanaged") for member in stack["members"])
+    if deploy and deploy["backupNote"] and has_begun and stack["generation"] > 1:
+        yield plain(f"The release may have migrated data. {deploy['backupNote']}.")
 
 
 def workloads_of(services: Iterable[MemberView], views: Mapping[str, KeyView]) -> list[KeyView]:
     """The workloads of these members of a stack. `views` has all objects by key, and may lack a new service."""
     keys = (f"workload/{service['id']}" for service in services)
     return [views[key] for key in keys if key in views]
+
+
+def _may_have_changed_data(stack: KeyView) -> bool:
+    deploy = stack.get("deploy")
+    return bool(deploy and (deploy["cannotUndo"] or deploy["backupId"]))
 
 
 def _offered_ways(stack: KeyView) -> list[str]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from skep.cli.client import Client
 from skep.cli.domain_lines import Domain, domains, notes, results_text
 from skep.cli.errors import CommandError
-from skep.cli.failed_release import may_roll_back, ways_out, workloads_of
+from skep.cli.failed_release import data_note, may_roll_back, ways_out, workloads_of
 from skep.cli.install.short.plan import joined
 from skep.cli.output import INDENT, localised, plain
 from skep.cli.responses import DeployView, KeyView
@@ -123,9 +123,7 @@ class FailedRelease:
         deploy = self._deploy
         if deploy["cannotUndo"] and not self._is_held:
             yield f"skep does not roll back by itself, because {deploy['cannotUndo']}."
-        has_begun = any(member["life"] not in ("waiting", "orphaned", "unmanaged") for member in self.stack["members"])
-        if deploy["backupNote"] and has_begun and self.stack["generation"] > 1:
-            yield f"The release may have migrated data. {deploy['backupNote']}."
+        yield from data_note(self.stack)
         for reason in ("BackupSkipped", "DataNotRolledBack"):
             if notice := _message(self.stack, reason):
                 yield f"Warning: {notice}."
@@ -140,6 +138,8 @@ class FailedRelease:
         name = self.stack["name"]
         is_unharmed = self._old() == {*self.replaced} and not any(domain.is_down for domain in found)
         if self._rollback or is_unharmed or not may_roll_back(self.client, name):
+            if self._deploy["backupId"] and not self._rollback and may_roll_back(self.client, name):
+                yield f"To return to that data, run `{suggest.roll_back(name)} --wait`, which prints the restore."
             flags = "" if self.builds else " --no-build"
             yield f"Fix the cause, and run `{suggest.deploy(suggest.SiteKind.FOLDER, name)}{flags}`."
         else:
