@@ -74,9 +74,27 @@ def test_a_second_replica_of_a_database_needs_its_name(page: Page, site: Site) -
     expect(plan).to_contain_text("Blocked: the replicas of shop_db would write to shop_data")
     expect(plan).not_to_contain_text("--accept-loss")
     expect(button).to_have_attribute("aria-disabled", "true")
+    page.get_by_label("Type shop_db to accept the loss").fill("shop_bd")
+    expect(page.get_by_text("That differs from shop_db.")).to_be_visible()
     page.get_by_label("Type shop_db to accept the loss").fill("shop_db")
+    expect(page.get_by_text("That differs from")).to_have_count(0)
     assert_usable_in_all_looks(page)
     button.click()
     expect(page).to_have_url(re.compile("#/stack/shop$"))
     site.settle()
     expect(page.get_by_role("region", name="Services")).to_contain_text("2/2")
+
+
+def test_a_low_screen_hides_no_line_of_a_plan(page: Page, site: Site) -> None:
+    data = {"Type": "volume", "Source": "shop_data", "Target": "/var/lib/postgresql/data"}
+    site.deploy(stack_files.shop(stack_files.service("db", Mounts=[data])))
+    site.settle()
+    page.set_viewport_size({"width": 375, "height": 667})
+    site.open(page, "#/service/shop_db")
+    page.get_by_role("button", name="Scale…").click()
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Replicas").fill("2")
+    plan = dialog.get_by_role("group", name="Plan")
+    expect(plan).to_contain_text("Blocked:")
+    assert plan.evaluate("plan => plan.scrollHeight <= plan.clientHeight")
+    expect(dialog.get_by_role("button", name="Scale to 2")).to_be_in_viewport()

@@ -48,6 +48,7 @@ export class Review {
   #nameText = h("strong", null);
   #namePurpose = h("span", null);
   #nameRow = h("label", { class: "plan-name" }, "Type ", this.#nameText, this.#namePurpose, this.#name);
+  #nameHint = h("div", { class: "dim", role: "status" });
   #why = h("input", { "aria-label": "Reason", placeholder: "Reason (optional)", maxlength: "1000" });
   #button = h("button", { type: "submit" });
 
@@ -61,7 +62,7 @@ export class Review {
     this.#schedule = latestOnly(options.propose, (result) => this.#show(result), signal);
     const buttons = h("div", { class: "buttons" }, options.cancel, this.#button);
     const footer = h("div", { class: "plan-footer" }, this.#totals, buttons);
-    const parts = [this.#body, this.#alert, this.#consentRow, this.#nameRow, this.#why, footer];
+    const parts = [this.#body, this.#alert, this.#consentRow, this.#nameRow, this.#nameHint, this.#why, footer];
     this.form = h("form", { class: "plan-form", oninput: () => this.#draw() }, parts);
     this.form.addEventListener("submit", (event) => {
       event.preventDefault();
@@ -133,6 +134,8 @@ export class Review {
     this.#nameRow.hidden = !nameToType;
     this.#nameText.textContent = nameToType;
     this.#namePurpose.textContent = plan?.losses ? " to accept the loss" : " to confirm";
+    const isMistyped = nameToType && !nameToType.startsWith(this.#name.value.trim());
+    this.#nameHint.textContent = isMistyped ? `That differs from ${nameToType}.` : "";
     this.#button.textContent = label;
     this.#button.className = consent || nameToType ? "primary danger" : "primary";
     this.#button.ariaDisabled = `${!this.#isReady}`; // Unlike `disabled`, this keeps the focus.
