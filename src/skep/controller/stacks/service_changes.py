@@ -14,6 +14,7 @@ from skep.controller.repository.stack_workloads import OwnedWorkloads
 from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.model.images import is_id, with_tag
 from skep.model.json import object_at, value_at
+from skep.model.service_roles import is_one_shot
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackService
 from skep.planner.render.service_spec import image_of
@@ -101,12 +102,13 @@ def _as_scaled(service: StackService, workload: SpecDocument | None, generation:
 
 
 def _count(service: StackService) -> int | None:
-    """Return the number of replicas, or None unless the service is replicated and has no schedule.
+    """Return the number of replicas, or None unless the service is replicated and is no job.
 
     Swarm's default is one replica.
     """
     mode = object_at(service.body, "Mode")
-    if service.options.schedule or any(value is not None for name, value in mode.items() if name != "Replicated"):
+    is_job = service.options.schedule or is_one_shot(service.body, service.options)
+    if is_job or any(value is not None for name, value in mode.items() if name != "Replicated"):
         return None
     count = value_at(mode, "Replicated", "Replicas")
     return count if isinstance(count, int) else 1
