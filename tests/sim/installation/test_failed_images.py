@@ -78,7 +78,7 @@ def test_a_failed_build_is_refused_once_its_source_has_changed(laptop: Laptop) -
     changed = StackOptions(is_outdated=lambda _: True)
     assert "will not be deployed" in str(plan_stacks(laptop, laptop.read(), changed).lines)
     laptop.steps = []
-    with pytest.raises(CommandError, match=r"generation 2.*`skep deploy shop`.*run `skep stack deploy"):
+    with pytest.raises(CommandError, match=r"generation 2.*`skep deploy shop`.*`--accept-loss shop_web`"):
         deliver_stacks(laptop, laptop.read(), changed)
     assert laptop.steps == ["deploy shop", "deploy wiki", "ready wiki"]
     assert laptop.image() == "web:good"

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -25,10 +26,13 @@ class Shop:
         self.admin = admin
         self._started: set[str] = set()
 
+    def write(self, release: str, image: str, **keys: Any) -> None:
+        web = {"image": image, "volumes": ["uploads:/uploads"], **({"x-skep": {"release": release}} if release else {})}
+        self.admin.write("shop", top={"volumes": {"uploads": {}}}, web=web | keys)
+
     def deploy(self, release: str = "", image: str = "web:1") -> str:
         """Deploy the stack, and return the error, if any."""
-        web = {"image": image, "volumes": ["uploads:/uploads"], **({"x-skep": {"release": release}} if release else {})}
-        self.admin.write("shop", top={"volumes": {"uploads": {}}}, web=web)
+        self.write(release, image)
         try:
             self.admin.install()
         except CommandError as error:
@@ -111,3 +115,22 @@ def test_the_only_advice_for_a_rolled_back_job_is_a_deploy(shop: Shop) -> None:
         assert not re.search("retry|skep rollback", text), text
     assert not shop.deploy("exit 0", "web:2")
     assert JOB not in shop.succeed("skep status").partition("Needs you")[2]
+
+
+@pytest.mark.slow
+def test_a_corrected_migration_gets_no_warning_about_its_image(shop: Shop) -> None:
+    assert not shop.deploy("exit 0")
+    error = shop.deploy("exit 1", "web:2")
+    assert re.search(r"(?s)Backup \w+ has the data from before it.*`skep rollback shop --wait`", error), error
+    shop.succeed("skep rollback shop --wait")
+    shop.write("migrate; exit 0", "web:2")
+    assert "Warning" not in shop.admin.plan()
+    shop.write("exit 1", "web:2", deploy={"replicas": 2})
+    assert "may fail again" in shop.admin.plan()
+
+
+@pytest.mark.slow
+def test_the_page_offers_no_count_for_the_job(shop: Shop) -> None:
+    assert not shop.deploy("exit 0")
+    counts = {row["name"]: row["count"] for row in shop.admin.get("/v1/stacks/shop/change")}
+    assert counts == {"web": 1, "web-release": None}

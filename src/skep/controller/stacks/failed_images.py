@@ -47,7 +47,7 @@ def failed_image_risks(
                 f"since. Run `{build}`",
                 names=(service,),
             )
-        else:
+        elif not _corrects_job(spec, before, generation):
             advice = f"Run `{build}` with a fixed source" if is_build(image) else "Name another image"
             yield Risk(
                 RiskKind.FAILED_IMAGE,
@@ -55,6 +55,18 @@ def failed_image_risks(
                 f"failed in generation {generation}",
                 remedy=f"{advice}, unless the failure had another cause",
             )
+
+
+def _corrects_job(spec: StackSpec, before: SpecDocument | None, generation: int) -> bool:
+    """Whether `spec` changes a job that had not completed when this generation was rolled back.
+
+    That job was the likely cause of the failure, and no service that waits for it has tried the image.
+    """
+    revisions = {revision.generation: revision for revision in documents.readable(before.history if before else ())}
+    rollback = (revisions[generation + 1].deploy or Deploy()) if generation + 1 in revisions else Deploy()
+    unfinished = rollback.kept_jobs if rollback.succeeded else ()
+    failed = {service.name: service.body for service in stack_of(revisions[generation].spec).contents.services}
+    return any(job.body != failed.get(job.name) for job in spec.contents.services if job.name in unfinished)
 
 
 def _failures(spec: StackSpec, before: SpecDocument | None) -> dict[str, int]:

@@ -121,8 +121,8 @@ def rerun_warnings(
         return
     rolled_back = rolled_back_jobs(survey.spec.name, live_history(survey.before))
     for plan in services:
-        has_new_image = any(field.field == "Image" for field in plan.fields)
-        if plan.name in reruns and plan.name in rolled_back and not has_new_image:
+        is_corrected = any(field.field in ("Image", "Command", "Args") for field in plan.fields)
+        if plan.name in reruns and plan.name in rolled_back and not is_corrected:
             yield Remark.warning(
                 f"{plan.name} runs again with the image of a release that was rolled back. "
                 "If that job has damaged the data, correct it first"
