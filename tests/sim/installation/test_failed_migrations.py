@@ -134,3 +134,14 @@ def test_the_page_offers_no_count_for_the_job(shop: Shop) -> None:
     assert not shop.deploy("exit 0")
     counts = {row["name"]: row["count"] for row in shop.admin.get("/v1/stacks/shop/change")}
     assert counts == {"web": 1, "web-release": None}
+
+
+def test_no_command_for_the_workload_runs_a_rolled_back_job(shop: Shop) -> None:
+    roll_back_migration(shop)
+    for command in (f"retry {JOB}", f"retry {JOB} --dry-run", f"scale {JOB} 2"):
+        refused = shop.run(f"skep workload {command}")
+        assert refused.code == 1
+        assert re.search("was rolled back.*Correct the stack and run `skep deploy shop`", refused.text)
+    assert shop.runs() == 2
+    assert not shop.deploy("migrate; exit 0", "web:2")
+    assert shop.runs() == 3

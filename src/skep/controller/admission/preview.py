@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from skep.controller.admission.left_jobs import refuse_left_job
 from skep.controller.clusters import machine_identity
 from skep.controller.clusters.topology import Topology
 from skep.controller.groups.hosts.backend import HostGroups
@@ -289,6 +290,8 @@ class Preview:
 
     async def of_update(self, before: SpecDocument, spec: Spec, *, again: bool = False) -> PlanView:
         """The plan of a command that stores `spec`. If the cluster does not respond, it uses the last observation."""
+        if not before.paused:  # the end of a pause is planned here too, and makes no generation
+            await refuse_left_job(self._catalog, before, spec)
         again = again or self._observations.awaits_apply(spec.key)
         after = replace(document_after(spec, before, ApplyOptions(adopt=before.adopt), again=again), owner=before.owner)
         world = [after if one.key == after.key else one for one in await self._catalog.list()]

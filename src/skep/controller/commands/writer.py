@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
+from skep.controller.admission.left_jobs import refuse_left_job
 from skep.controller.admission.preview import EffectPredictor, change_of
 from skep.controller.admission.volume_checks import with_notes
 from skep.controller.kinds.handler import Update
@@ -96,6 +97,7 @@ class SpecWriter:
         for _ in range(WRITE_ATTEMPTS):
             document = await self.updatable(key, by.if_generation)
             update = await step(document)
+            await refuse_left_job(self.catalog, document, update.spec)
             try:
                 change = await self.store(update, replace(by, if_generation=document.generation), adopt=document.adopt)
             except OtherGenerationError:
