@@ -97,7 +97,9 @@ def test_a_stuck_group_puts_a_checkup_off_for_only_half_an_hour() -> None:
                 site.sim.clock.step(wait_s)
                 await site.sim.clock.sleep(70)
                 reasons = [problem.reason for problem in await site.sim.core.status.problems()]
-                assert ("CheckupFailed" in reasons) == is_found
+                assert "CheckupFailed" in reasons, "the watch of the forwarding waits for no group"
+                stored = await site.sim.core.doctor.records.get("managers")
+                assert any(finding.check == "forwarding" for finding in stored.findings) == is_found
 
     run(main, 3600)
 

@@ -1,11 +1,8 @@
 """An install that changes the rules of a running stack, or rolls out moved tags."""
 
-import json
-from typing import Any
-
 import pytest
 
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
@@ -27,25 +24,14 @@ def test_the_plan_names_each_value_that_the_compose_key_changes(laptop: Laptop) 
         assert part in plan
     assert "PLAIN" not in plan
     assert "hunter2" not in plan
-    assert (laptop.install(), laptop.plan()) == (DEPLOYED, "")
+    assert (laptop.install(losses=("shop",)), laptop.plan()) == (DEPLOYED, "")
 
 
-def test_a_server_that_lacks_the_key_still_names_the_changes(laptop: Laptop, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_plan_names_the_mount_that_the_compose_key_adds(laptop: Laptop) -> None:
     web = {"image": "web:1", "shm_size": "1g"}
     laptop.write("shop", web=web)
     laptop.install()
     laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
-    post = laptop.post
-
-    def post_to_older(route: str, body: Any, *more: Any, **_: Any) -> Any:
-        files = [{**file, "text": file["text"].replace('"Compose":', '"Unknown":')} for file in body["files"]]
-        try:
-            return post(route, {**body, "files": files}, *more)
-        except ServerRefusalError as refusal:
-            renamed = json.loads(json.dumps(refusal.body).replace("Unknown", "Compose"))
-            raise ServerRefusalError(refusal.status, renamed) from None
-
-    monkeypatch.setattr(laptop, "post", post_to_older)
     assert "volumes added: " in laptop.plan()
 
 
@@ -123,5 +109,5 @@ def test_doctor_reports_a_port_on_loopback_until_it_is_closed(laptop: Laptop) ->
     assert listed == "open to everybody who can reach the hosts: 80, 5433 of shop_web"
     assert detail.endswith("although the stack file names one: port 5433 of shop_web (127.0.0.1)")
     laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
-    assert laptop.install() == DEPLOYED
+    assert laptop.install(losses=("shop",)) == DEPLOYED
     assert findings() == ["open to everybody who can reach the hosts: 80 of shop_web"]

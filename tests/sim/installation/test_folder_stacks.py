@@ -101,9 +101,9 @@ class Laptop(Client):
     def plan(self, *, adopt: bool = False) -> str:
         return "\n".join(plan_stacks(self, self.read(), StackOptions(adopt=adopt)).lines)
 
-    def install(self, *, adopt: bool = False) -> list[str]:
+    def install(self, *, adopt: bool = False, losses: tuple[str, ...] = ()) -> list[str]:
         self.steps = []
-        deliver_stacks(self, self.read(), StackOptions(timeout_s=300, adopt=adopt))
+        deliver_stacks(self, self.read(), StackOptions(timeout_s=300, adopt=adopt, losses=losses))
         return self.steps
 
     def release(self, tag: int) -> list[str]:

@@ -16,7 +16,7 @@ from typing import Any
 
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views import ApplyOptions, Caller
 from tests.fakes.databases import major_in
 from tests.fakes.restic import REPOSITORY, Content, SimSnapshot
 from tests.sim.loop import run
@@ -186,14 +186,14 @@ class Operator(Application):
     async def upgrade(self) -> str:
         database = self.file["services"]["db"]
         database["image"] = "postgres:18" if major_in(database["image"]) == "17" else "postgres:17"
-        return await self._deploy()
+        return await self._deploy(f"{self.prefix}_data")
 
-    async def _deploy(self) -> str:
+    async def _deploy(self, *losses: str) -> str:
         for image in (service["image"] for service in self.file["services"].values()):
             digest = self.sim.world.registry.setdefault(image, f"sha256:{sha256(image.encode()).hexdigest()}")
             for machine in self.sim.world.machines.values():
                 machine.host.images.setdefault(image, digest)
-        await self.core.commands.apply(request(self.spec()), ANN)
+        await self.core.commands.apply(request(self.spec()), ANN, ApplyOptions(accepted_losses=losses))
         self.files[(await self.core.catalog.require(self.key)).generation] = deepcopy(self.file)
         return str(self.file["services"]["db"]["image"])
 

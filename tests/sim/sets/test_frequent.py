@@ -26,7 +26,8 @@ def frequent(app: Application) -> list[StackTransfer]:
 
 async def open_frequent(app: Application, every: str = "5m"):
     """Deploy, and wait for the first backup. Returns the system of the uploads' host."""
-    app.policy |= {"every": every, "schedule": RARELY, "drill": RARELY} | app.policy
+    usual = {"every": every, "schedule": RARELY, "drill": RARELY}
+    app.policy |= {key: app.policy.get(key) or value for key, value in usual.items()}
     system = await open_frozen(app)
     await app.sim.clock.sleep(40)
     return system

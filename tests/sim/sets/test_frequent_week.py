@@ -36,6 +36,7 @@ class Site(Application):
         self.sim.receivers = (OPS,)
         self.sim.resync_s = 7200
         self.sim.node_endpoints["managers"] = "ssh://{hostname}"
+        del self.policy["schedule"], self.policy["drill"]  # for the usual ones
         self.policy |= {"every": "15m", "while": "frozen"}
         self.use_recipe()
         # Each simulated second of a job costs many observations.
