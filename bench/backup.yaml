@@ -1,6 +1,6 @@
 # The stack of bench.backup.
 x-skep:
-  backup: {to: bench, while: running}
+  backup: {to: bench, while: running, schedule: false, drill: false}
 
 services:
   db:

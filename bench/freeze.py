@@ -60,7 +60,7 @@ def wait_s(request: Request, requests: list[Request]) -> float:
 def back_up(shop: Application, mode: str) -> Cost:
     """Take one backup with this value of `while`, under load."""
     laptop = shop.site.laptop
-    shop.stack["x-skep"]["backup"] = {"to": "offsite", "while": mode}
+    shop.stack["x-skep"]["backup"] = {"to": "offsite", "while": mode, "schedule": False, "drill": False}
     shop.install()
     containers = shop.site.containers()
     with visiting(shop.site, ROUTES, first_id=next(FIRST_IDS)) as customers:

@@ -93,9 +93,10 @@ def with_skep(computer: Laptop) -> None:
 
 
 def by_hand(computer: Laptop) -> None:
-    """Without its policy, the stack starts empty and does not wait for a restore."""
+    """With its backups turned off, the stack starts empty and does not wait for a restore."""
     stack = YAML(typ="safe").load(STACK)
-    del stack["x-skep"], stack["services"]["db"]["x-skep"]
+    stack["x-skep"] = {"backup": False}
+    del stack["services"]["db"]["x-skep"]
     computer.write(STACK_FILE, json.dumps(stack))
     computer.install("--new-swarm")
     load = (

@@ -1,6 +1,6 @@
 # The stack of bench.rebuild.
 x-skep:
-  backup: {to: offsite, while: running}
+  backup: {to: offsite, while: running, schedule: false, drill: false}
 
 services:
   db:

@@ -27,7 +27,7 @@ REST_S = 2.0
 PHOTOS_AT_ONCE = 500
 STACK = """\
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: false, drill: false}
 services:
   web:
     image: skep/web:1

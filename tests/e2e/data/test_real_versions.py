@@ -37,7 +37,7 @@ def release(skep: ProxiedSkep, version: str) -> None:
     skep.engine.import_image(IMAGE, example_entries(), f"ENV MYSQL_VERSION={version}")
     db = {"image": IMAGE, "command": ["sleep", "1d"], "init": True, "volumes": ["data:/var/lib/mysql"]}
     db |= {"environment": {"RELEASE": version}, "deploy": {"endpoint_mode": "dnsrr"}}
-    file = json.dumps({"services": {"db": db}, "volumes": {"data": {}}})
+    file = json.dumps({"services": {"db": db}, "volumes": {"data": {}}, "x-skep": {"backup": False}})
     skep.run("stack", "deploy", "-c", "-", "--resolve-image", "never", "--wait", "shop", text=file)
     skep.engine.docker("container", "prune", "--force")
     skep.engine.docker("image", "prune", "--force")

@@ -83,7 +83,7 @@ def test_new_secrets_take_effect_only_after_they_have_opened_it(site: Site, tmp_
     file.write_text(restic.PASSWORD)
     docker("secret", "create", "backup", str(file))
     site.serve(f"{storage.url}/old")
-    stack = json.dumps({"services": {"db": DB}, "volumes": {"data": {}}})
+    stack = json.dumps({"services": {"db": DB}, "volumes": {"data": {}}, "x-skep": {"backup": False}})
     site.skep.run("stack", "deploy", "-c", "-", "shop", *WAIT, text=stack)
     assert site.back_up() == [1, 0]
 

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 SETTINGS = '[repositories.offsite]\nurl = "{}"\nsecrets = {{RESTIC_PASSWORD_FILE = "password"}}\n'
 STACK = """\
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: false, drill: false}
 services:
   db:
     image: IMAGE
@@ -37,7 +37,7 @@ secrets:
 volumes:
   data:
   uploads: {x-skep: {backup: {while: running}}}
-  pages: {x-skep: {backup: {to: offsite, while: running}}}
+  pages: {x-skep: {backup: {to: offsite, schedule: false, while: running}}}
 """
 WAIT = "until pg_isready -q -h 127.0.0.1; do sleep 1; done"
 BILLS = "\\connect billing\ncreate table bills as select 7 as id;"

@@ -100,7 +100,7 @@ def deploy(site: Site, file: Path) -> None:
         "x-skep": {"database": "postgres"},
     }
     services = {"db": db, "web": service() | {"image": IMAGE, "volumes": ["uploads:/uploads"]}}
-    policy = {"backup": {"to": "offsite", "while": "running"}}
+    policy = {"backup": {"to": "offsite", "while": "running", "schedule": False, "drill": False}}
     file.write_text(json.dumps({"services": services, "volumes": {"data": {}, "uploads": {}}, "x-skep": policy}))
     site.leader.run("image", "example")
     site.leader.run("stack", "deploy", "-c", str(file), *LOCAL_IMAGES, *WAIT, "shop")

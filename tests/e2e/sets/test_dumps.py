@@ -146,7 +146,7 @@ def test_a_drill_finds_a_missing_data_pack_and_a_missing_tree_pack(swarm: Swarm,
         return [snapshot["paths"][0] for snapshot in json.loads(listed)]
 
     web = service("echo upload >/up/one; sleep 9999") | {"volumes": ["uploads:/up"], "stop_signal": "SIGKILL"}
-    objects = {"volumes": {"uploads": {}}, "x-skep": {"backup": {"to": "offsite"}}}
+    objects = {"volumes": {"uploads": {}}, "x-skep": {"backup": {"to": "offsite", "schedule": False, "drill": False}}}
     files = Stack(swarm.world, swarm.folder, "files", {"web": web | {"deploy": shop.services["db"]["deploy"]}}, objects)
     worker = shop.docker("node", "ls", "-q", "--filter=role=worker")
     for stack in (shop, files):

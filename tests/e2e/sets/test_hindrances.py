@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 def test_a_restore_passes_a_dead_lock_and_asks_about_the_future(swarm: Swarm) -> None:
     skep = swarm.skep
-    objects = {"x-skep": {"backup": {"to": "offsite"}}, "volumes": {"pages": {}}}
+    objects = {"x-skep": {"backup": {"to": "offsite", "schedule": False, "drill": False}}, "volumes": {"pages": {}}}
     wiki = Stack(swarm.world, swarm.folder, "wiki", {"web": service() | {"volumes": ["pages:/pages"]}}, objects)
     wiki.deploy()
     wiki.exec("web", "touch", "/pages/old")

@@ -77,7 +77,7 @@ def count_orders(swarm: Swarm) -> int:
 def shop_on_17(swarm: Swarm) -> Stack:
     """A running stack whose web service adds orders all the time. Its server has all that SERVER makes."""
     stack = swarm.recipe("shop")
-    stack.objects["x-skep"] = {"backup": "offsite"}  # this server has two repositories
+    stack.objects["x-skep"] = {"backup": "offsite"}
     stack.services["db"]["x-skep"] = SHOP["services"]["db"]["x-skep"]
     use_version(stack, SHOP["services"]["db"])
     stack.deploy()
