@@ -13,6 +13,8 @@ import pytest
 from skep.cli import polling, transfer_wait
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
 from tests.sim.installation.data_site import Shown, run
 from tests.sim.installation.test_rebuild import Admin, new_site
 
@@ -145,3 +147,13 @@ def test_no_command_for_the_workload_runs_a_rolled_back_job(shop: Shop) -> None:
     assert shop.runs() == 2
     assert not shop.deploy("migrate; exit 0", "web:2")
     assert shop.runs() == 3
+
+
+@pytest.mark.slow
+def test_a_deploy_backs_up_before_it_repeats_a_rolled_back_job(shop: Shop) -> None:
+    roll_back_migration(shop, "web:1")
+    backups = shop.backups()
+    shop.write("exit 1", "web:1")
+    with pytest.raises(CommandError, match="non-zero exit"):
+        deliver_stacks(shop.admin, shop.admin.read(), StackOptions(timeout_s=300, named=["shop"]))
+    assert (shop.runs(), shop.backups()) == (3, backups + 1)

@@ -10,6 +10,7 @@ from skep.controller.admission.preview import EffectPredictor, effects_on_found
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import fields, is_secret, stopped_by
 from skep.controller.repository.specs import SpecCatalog, next_document
+from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.network_changes import network_plans
 from skep.controller.stacks.objects import contents_of
@@ -91,7 +92,17 @@ class ServicePreview:
             done += await asyncio.gather(*batch)
         is_stopped = survey.before is not None and survey.before.stopped is not None
         scheduled = {one.name: one for one in survey.workloads if one.schedule and not is_stopped}
+        done = [await self._with_left_job(survey, one) for one in done]
         return tuple([await self._with_next_run(_unless_stopped(survey, one), scheduled.get(one.name)) for one in done])
+
+    async def _with_left_job(self, survey: StackSurvey, plan: ServicePlanView) -> ServicePlanView:
+        """Show that a deploy runs the unfinished job of a release that was rolled back, even if that is unchanged."""
+        own = survey.own_workload(plan.name)
+        if own is None or plan.change != "unchanged" or survey.rollback or survey.leaves(plan.name):
+            return plan
+        if not is_left_job(own, survey.before) or (await self.observations.record(own.key)).ledger.completed:
+            return plan
+        return replace(plan, change="configured", restarts=max(1, plan.replicas), note=JOB_RUNS_AGAIN)
 
     async def _with_next_run(self, plan: ServicePlanView, spec: WorkloadSpec | None) -> ServicePlanView:
         return await with_next_runs(plan, self.catalog, spec, self.clock.wall_s()) if spec else plan
