@@ -245,6 +245,7 @@ def test_a_cancel_names_the_transfer_that_it_has_seen(
 def test_ls_and_describe_show_backups_running_copies_and_old_copies(shell: Shell, front: FrontDouble) -> None:
     copies = (OldCopy("worker-3", "n3"), OldCopy("worker-4", "n4", is_whole=False))
     busy = replace(DATA, size_bytes=100 * MIB, backup_s=time.time() - 7200, transfer=copying(40), old_copies=copies)
+    busy = replace(busy, size_s=time.time() - 3 * 86_400)
     front.volumes.listed = VolumeListView((busy, replace(DATA, name="shop_new", repository="offsite")))
     listed = shell.skep("volume", "ls").out
     check_golden("volume-ls", listed)

@@ -23,8 +23,8 @@ def test_ls_lists_what_is_known_and_fails_for_an_unreachable_swarm(shell: Shell,
     front.volumes.listed = VolumeListView((DATA,), ("cluster prod does not respond",))
     result = shell.skep("volume", "ls")
     assert [line.split() for line in result.out.splitlines()] == [
-        ["VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "BACKUP"],
-        ["shop_data", "worker-1", "pinned", "shop_backup,shop_db", "-", "-"],
+        ["VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "MEASURED", "BACKUP"],
+        ["shop_data", "worker-1", "pinned", "shop_backup,shop_db", "-", "-", "-"],
     ]
     assert (result.code, result.err) == (1, "skep: cluster prod does not respond\n")
     assert json.loads(shell.skep("volume", "ls", "-o", "json").out)[0]["nodeId"] == "n1"

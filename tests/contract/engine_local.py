@@ -186,6 +186,13 @@ async def an_image_is_removed_whole_or_not_at_all(bed: Bed) -> None:
     assert EXAMPLE_IMAGE in await engine.image_ids()
 
 
+async def a_new_volume_is_measured_as_empty(bed: Bed) -> None:
+    volume = name()
+    await bed.worker.create_volume(volume, {})
+    assert (await bed.worker.volume_bytes())[volume] == 0
+    await bed.worker.remove_volume(volume)
+
+
 async def a_prune_empties_the_build_cache_and_removes_no_image(bed: Bed) -> None:
     images = await bed.worker.image_ids()
     assert await bed.worker.build_cache_bytes() == await bed.worker.prune_build_cache()
@@ -265,6 +272,7 @@ CHECKS: list[Check] = [
     an_image_passes_through_the_volume_of_a_container_that_never_ran,
     a_load_whose_source_breaks_off_leaves_no_image,
     an_image_is_removed_whole_or_not_at_all,
+    a_new_volume_is_measured_as_empty,
     a_prune_empties_the_build_cache_and_removes_no_image,
     what_no_registry_gives_is_not_pulled,
     what_no_registry_gives_is_not_fetched,

@@ -278,6 +278,10 @@ class LocalCalls(Calls):
     async def build_cache_bytes(self) -> int:
         return (await self._reach()).build_cache_bytes
 
+    async def volume_bytes(self) -> Mapping[str, int]:
+        host = await self._reach()
+        return dict.fromkeys(host.volumes, 0) | host.volume_bytes
+
     async def prune_build_cache(self) -> int:
         def prune(host: Host) -> int:
             freed = host.build_cache_bytes

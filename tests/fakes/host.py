@@ -78,6 +78,7 @@ class Host:
     confirms_layers: bool = field(default=True, kw_only=True)
     has_python: bool = field(default=True, kw_only=True)
     build_cache_bytes: int = 0
+    volume_bytes: dict[str, int] = field(default_factory=dict)
     data_path: str = ""
     image_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     made_for: dict[str, tuple[str, ...]] = field(default_factory=dict)

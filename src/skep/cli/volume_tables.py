@@ -44,7 +44,7 @@ ID_CHARACTERS = 8
 
 def volumes(found: Sequence[VolumeView]) -> Table:
     """A line for each volume. The cluster is shown if there are several."""
-    columns = ("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "BACKUP", "CLUSTER")
+    columns = ("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "MEASURED", "BACKUP", "CLUSTER")
     has_several_clusters = len({volume["cluster"] for volume in found}) > 1
     count = len(columns) if has_several_clusters else len(columns) - 1
     return Table(columns[:count], tuple(_volume_row(volume)[:count] for volume in found))
@@ -65,6 +65,7 @@ def _volume_row(volume: VolumeView) -> tuple[str, ...]:
         volume["state"],
         services,
         _size(volume.get("sizeBytes")),
+        age(max(0, time.time() - volume["sizeSeconds"])) if volume.get("sizeSeconds") else "",
         backup,
         volume["cluster"],
     )

@@ -1,6 +1,6 @@
-"""Lists an engine's images, checks their layers, and removes one without force. Prunes its build cache."""
+"""Lists an engine's images, checks their layers, and removes one without force. Measures and frees its disk."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from urllib.parse import quote
 
@@ -86,7 +86,19 @@ class _CacheRecord(Struct, rename="pascal"):
         return not (self.in_use or self.shared or self.type in ("internal", "frontend"))
 
 
+class _VolumeUsage(Struct, rename="pascal"):
+    """The usage of a volume. `size` is negative for one of another driver."""
+
+    size: int = -1
+
+
+class _MeasuredVolume(Struct, rename="pascal"):
+    name: str
+    usage_data: _VolumeUsage | None = None
+
+
 class _DiskUsage(Struct, rename="pascal"):
+    volumes: list[_MeasuredVolume] | None = None
     build_cache: list[_CacheRecord] | None = None
 
 
@@ -140,6 +152,12 @@ class HeldImageCalls:
         query = [("type", "build-cache")]
         usage = await self._http.read("measure the build cache", "system/df", _DiskUsage, query, lane=Lane.WAIT)
         return sum(record.size for record in usage.build_cache or () if record.is_prunable)
+
+    async def volume_bytes(self) -> Mapping[str, int]:
+        query = [("type", "volume")]
+        usage = await self._http.read("measure the volumes", "system/df", _DiskUsage, query, lane=Lane.WAIT)
+        sizes = {volume.name: volume.usage_data.size for volume in usage.volumes or () if volume.usage_data}
+        return {name: size for name, size in sizes.items() if size >= 0}
 
     async def prune_build_cache(self) -> int:
         """The layers of the engine's images stay in the cache, since their removal would free nothing."""

@@ -334,6 +334,7 @@ class TransferRecord:
     excused_s: the latest due time at which the volume had no data, because its service waited for a restore.
     unfrozen_due_s: the due time of the last scheduled backup that stopped the writers because it could not freeze them.
     parents: at most one for each repository.
+    size_s: the time at which the volume had `size_bytes`, or 0 if that is unknown.
     unfrozen: the first and the last backup that could not freeze, since one that could. Frequent ones do not count.
     """
 
@@ -350,6 +351,7 @@ class TransferRecord:
     unfrozen_due_s: float = 0.0
     unfrozen: tuple[Transfer, ...] = ()
     parents: tuple[Parent, ...] = ()
+    size_s: float = 0.0
 
     @property
     def active(self) -> Transfer | None:
@@ -738,6 +740,7 @@ class StoredTransfers:
     unfrozen_due_s: float = 0.0
     unfrozen: tuple[Transfer, ...] = ()
     parents: tuple[Parent, ...] = ()
+    size_s: float = 0.0
 
     def named(self, id: str) -> StoredTransfer | None:
         """The transfer with this ID, if it is still kept."""

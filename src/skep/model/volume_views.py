@@ -61,8 +61,9 @@ class StackBackupSummary:
 class VolumeView:
     """A local volume. `node` is a host name, and is empty if unknown. `services` are those that mount it.
 
-    `sizeBytes` is as of its last transfer, and null before the first. `backupSeconds` is the wall time of its last
-    good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
+    `sizeBytes` is as of its last transfer, and null before the first. `sizeSeconds` is the wall time of that
+    transfer, or 0. `backupSeconds` is the wall time of its last good backup, or 0.
+    `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
     `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume.
@@ -85,6 +86,7 @@ class VolumeView:
     is_backup_lost: bool = False
     stack_backups: StackBackupSummary | None = None
     is_proven: bool = False
+    size_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,9 +73,10 @@ def test_a_full_disk_and_a_dead_host_are_each_told_once(laptop: Laptop, tmp_path
         inside(worker, "db", "echo kept >/data/row")
         laptop.skep("stack", "backup", "shop", "--wait")
 
-        worker.call("cat /dev/zero >/var/lib/docker/ballast")
+        worker.call("docker volume create ballast; cat /dev/zero >/var/lib/docker/volumes/ballast/_data/file")
         eventually(lambda: parts_of(laptop, "DiskNearlyFull"), {"shop_db", "shop_queue"}, poll_s=10)
-        assert screen(laptop).count("To do:") == 1
+        shown = screen(laptop)
+        assert (shown.count("To do:"), "largest volume: ballast (" in " ".join(shown.split())) == (1, True)
 
         worker.stop()
         eventually(lambda: parts_of(laptop, "HostDown"), {"shop_db", "shop_queue"}, poll_s=10)

@@ -279,7 +279,9 @@ def test_a_nearly_full_disk_alerts_once_until_it_is_down_to_the_lower_level() ->
         [stale] = await site.problems()
         assert (replace(stale, error=""), "it fails" in stale.error) == (problem, True)
         site.disk.error = ""
-        assert await site.problems(HOUR_S) == [replace(problem, cause="disk is 81% full (19B free)")]
+        site.host.volume_bytes = {"shop_db": 9, "shop_uploads": 60, "small": 4}
+        cause = "disk is 81% full (19B free); largest volumes: shop_uploads (60B), shop_db (9B)"
+        assert await site.problems(HOUR_S) == [replace(problem, cause=cause)]
         await site.clean()
         assert await site.problems(1) == []
         await site.sim.clock.sleep(CHECK_S)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from typing import Protocol, TypeVar, runtime_checkable
 
 from skep.controller.clusters.registry_lookups import RegistryLookups
 from skep.controller.disks.gauge import DiskGauge
@@ -25,7 +26,7 @@ from skep.model.views import Caller
 from skep.planner.disks import levels, memory_kills, room
 from skep.planner.disks.images import node_view
 from skep.planner.disks.levels import Cleaned, DiskState, Reading
-from skep.ports import Clock
+from skep.ports import Clock, can
 from skep.store.documents import MEMORY_KILLS_PATH, PROBLEMS_PATH, ReportedProblems, decode
 from skep.system.logs import log
 
@@ -37,6 +38,9 @@ MEASURE_S = 600.0
 FIRST_MEASURE_S = 20.0
 """The time limit of the measurement before a user's cleaning. A full node may never start the job."""
 
+VOLUMES_S = 60.0
+"""The time limit for measuring the volumes of a full disk, and so the longest delay of its alert."""
+
 SOON_S = 30.0
 """The delay of the first measurement if a disk may need it. Groups have listed their machines by then."""
 
@@ -46,8 +50,18 @@ TRUSTED_S = 900.0
 DISKS = "disks"
 """The name of this work in problems."""
 
+T = TypeVar("T")
+
 _AUTOMATIC = Caller("skep", "the disk was nearly full")
 _FOR_BUILD = Caller("skep", "a build needed the room")
+
+
+@runtime_checkable
+class MeasuresVolumes(Protocol):
+    """Engines that can measure their volumes."""
+
+    async def volume_bytes(self) -> Mapping[str, int]:
+        """The size of each local volume, by name. The engine walks through all their files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,6 +337,7 @@ class Disks:
         if not self._interval_s:
             return
         kills = await self._count_kills(cluster, sites)
+        await _on_each_node([site for site in sites if levels.lacks_volumes(self._state(site))], self._measure_volumes)
         before = {problem.subject: problem for problem in self._problems if problem.reason != memory_kills.KILLED}
         self._states[cluster] = defaultdict(DiskState, {site.id: self._state(site) for site in sites})
         disks = {f"{cluster}/{site.id}": disk for site in sites if (disk := levels.summary_of(self._state(site)))}
@@ -337,6 +352,19 @@ class Disks:
             found.append(memory_kills.problem_of(blank, kills.nodes.get(site.id)))
         elsewhere = [problem for problem in self._problems if problem.cluster != cluster]
         self._set_problems([*elsewhere, *filter(None, found)])
+
+    async def _measure_volumes(self, site: Site) -> None:
+        """Note the sizes of a node's volumes. Without them, its problem only names none."""
+        try:
+            async with asyncio.timeout(VOLUMES_S):
+                engine = await self._parts.sweeps.engine(site)
+                sizes = await engine.volume_bytes() if can(engine, MeasuresVolumes) else {}
+        except StaleTermError:
+            raise
+        except (SkepError, TimeoutError) as error:
+            log.info("cannot measure the volumes", cluster=site.cluster, node=site.name, reason=str(error))
+        else:
+            self._states[site.cluster][site.id] = replace(self._state(site), volume_bytes=sizes)
 
     async def _count_kills(self, cluster: str, sites: Sequence[Site]) -> ClusterKills:
         """Follow the nodes' kills for memory. A store that fails, as on a full disk, must not hide the problems."""
@@ -360,13 +388,11 @@ async def _never(removed: ImageView) -> bool:
     return False
 
 
-async def _on_each_node(
-    sites: Sequence[Site], work: Callable[[Site], Awaitable[NodeCleaningView]]
-) -> tuple[NodeCleaningView, ...]:
+async def _on_each_node(sites: Sequence[Site], work: Callable[[Site], Awaitable[T]]) -> tuple[T, ...]:
     """Do the work for all sites, NODES_AT_ONCE at a time."""
     limit = asyncio.Semaphore(NODES_AT_ONCE)
 
-    async def limited(site: Site) -> NodeCleaningView:
+    async def limited(site: Site) -> T:
         async with limit:
             return await work(site)
 

@@ -168,6 +168,7 @@ class Volumes:
             return replace(
                 view,
                 size_bytes=record.size_bytes,
+                size_s=0.0 if record.size_bytes is None else record.size_s,
                 backup_s=record.last_good.snapshot_s if record.last_good else 0.0,
                 repository=policy.to if policy else "",
                 transfer=record.active if self._transfers.rival(cluster, [view.name]) else None,

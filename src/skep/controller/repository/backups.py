@@ -156,6 +156,7 @@ class TransferRecords:
             unfrozen_due_s=document.unfrozen_due_s,
             unfrozen=document.unfrozen,
             parents=document.parents,
+            size_s=document.size_s or (document.last_good.snapshot_s if document.last_good else 0.0),
         )
 
     def _has_found_partial(self, cluster: str, volume: str) -> bool:

@@ -95,7 +95,7 @@ def _with_result(transfer: Transfer, item: TransferItem, document: StoredTransfe
     """Note the volume's size and its last good backup, at the end of a transfer."""
     is_size_of_live_copy = item.fill == "pinned" or transfer.kind is not TransferKind.RESTORE
     if item.size_bytes is not None and is_size_of_live_copy:
-        document = replace(document, size_bytes=item.size_bytes)
+        document = replace(document, size_bytes=item.size_bytes, size_s=transfer.created_s)
     # The transfer's state does not decide: a move confirms its snapshot even if the services fail to start.
     if not item.is_confirmed:
         return document

@@ -1,5 +1,6 @@
 """Decides when a node's disk is measured and cleaned, and when it is a problem."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from skep.model.cleaning import Keep, NodeCleaningView
@@ -20,6 +21,10 @@ CLEANING_VALID_S = 3600.0
 FAILURES_REPORTED = 2
 """The failed measurements in a row that make a problem. A single failure may be a node that reboots."""
 
+VOLUMES_NAMED = 3
+NAMED_PERCENT = 5
+"""The problem of a full disk names its largest volumes, if they take this share of it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Cleaned:
@@ -35,7 +40,8 @@ class DiskState:
     """The last reading of a node, its wall time `read_s`, and the number of failed ones in a row.
 
     A disk `is_full` from the upper level until it is down to the lower one. So a disk at the limit alerts only once.
-    Copies of builds may have added `taken_bytes` since the reading.
+    Copies of builds may have added `taken_bytes` since the reading. `volume_bytes` are the sizes of a full disk's
+    volumes, which are measured again when its level changes.
     """
 
     reading: Reading | None = None
@@ -44,6 +50,7 @@ class DiskState:
     cleaned: Cleaned | None = None
     read_s: float = 0.0
     taken_bytes: int = 0
+    volume_bytes: Mapping[str, int] | None = None
 
 
 def summary_of(state: DiskState) -> DiskSummary | None:
@@ -79,11 +86,21 @@ def is_tight(state: DiskState) -> bool:
 def with_reading(state: DiskState, reading: Reading) -> DiskState:
     """The state after a measurement. A node that takes no jobs has not failed."""
     has_failed = isinstance(reading, NoReport) and reading.obstacle in (Obstacle.NO_IMAGE, Obstacle.OTHER)
-    percent = reading.fullest.level if isinstance(reading, NodeDisks) else percent_of(reading)
+    percent = _fullest_percent(reading)
     limit = CLEAN_PERCENT + 1 if state.is_full else FULL_PERCENT
     is_full = state.is_full if percent is None else percent >= limit
     cleaned = state.cleaned if is_full else None
-    return DiskState(reading, state.failures + 1 if has_failed else 0, is_full, cleaned)
+    sizes = state.volume_bytes if is_full and percent == _fullest_percent(state.reading) else None
+    return DiskState(reading, state.failures + 1 if has_failed else 0, is_full, cleaned, volume_bytes=sizes)
+
+
+def _fullest_percent(reading: Reading | None) -> int | None:
+    return reading.fullest.level if isinstance(reading, NodeDisks) else percent_of(reading)
+
+
+def lacks_volumes(state: DiskState) -> bool:
+    """Whether the disk was seen to be full, and its volumes are yet to be measured."""
+    return state.is_full and state.volume_bytes is None and _fullest_percent(state.reading) is not None
 
 
 def needs_cleaning(state: DiskState, now_s: float) -> bool:
@@ -151,7 +168,7 @@ def disk_problem(
     """Complete a `node_problem`, if the disk has one. A full disk that cannot be measured now stays a problem."""
     reading = state.reading
     if not isinstance(reading, NoReport) or reading.obstacle is Obstacle.NO_SPACE:
-        return _full(blank, state, now_s) if state.is_full else None
+        return _with_largest_volumes(_full(blank, state, now_s), state) if state.is_full else None
     if state.is_full and before:
         return replace(before, error=f"it cannot be measured again: {reading.message}")
     if state.failures < (1 if before else FAILURES_REPORTED):
@@ -163,6 +180,18 @@ def disk_problem(
     advice = f"{image if reading.obstacle is Obstacle.NO_IMAGE else 'Fix the error.'} {way_past}"
     problem = replace(_named(blank, NOT_MEASURED), cause=cause, error=reading.message, advice=advice)
     return problem if is_automatic else replace(problem, command=f"{blank.command} --dry-run")
+
+
+def _with_largest_volumes(problem: ProblemView, state: DiskState) -> ProblemView:
+    """Add the volumes that fill a disk to the cause of its problem."""
+    sizes = state.volume_bytes or {}
+    disk_bytes = state.reading.fullest.size_bytes if isinstance(state.reading, NodeDisks) else sum(sizes.values())
+    large = [name for name, size in sizes.items() if size and 100 * size >= NAMED_PERCENT * disk_bytes]
+    named = sorted(large, key=lambda name: (-sizes[name], name))[:VOLUMES_NAMED]
+    if not named:
+        return problem
+    texts = ", ".join(f"{name} ({size_text(sizes[name])})" for name in named)
+    return replace(problem, cause=f"{problem.cause}; largest volume{'s' if named[1:] else ''}: {texts}")
 
 
 def _named(blank: ProblemView, reason: str) -> ProblemView:

@@ -245,11 +245,11 @@ function detailsOf(transfer) {
 
 /** @param {VolumeView} volume */
 function details(volume) {
-  const { services, sizeBytes, policy } = volume;
+  const { services, sizeBytes, sizeSeconds, policy } = volume;
   return {
     Node: nodeLink(volume),
     Services: services.length ? services.map((one, index) => [index > 0 && ", ", link("workload", one)]) : "none",
-    Size: sizeBytes !== null && bytes(sizeBytes),
+    Size: sizeBytes !== null && [bytes(sizeBytes), sizeSeconds > 0 && [", measured ", since(sizeSeconds, " ago")]],
     Backup: lastBackup(volume),
     Policy: policy || "none",
   };
