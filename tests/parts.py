@@ -50,14 +50,14 @@ PARTS = (
         "stacks",
         "Stack files and their deploys",
         "specs/compose planner/stacks contract/test_url_probes.py contract/test_proxy_counters.py "
-        "contract/test_templates.py",
+        "contract/test_proxy_log.py contract/test_templates.py",
     ),
     Part("runs", "Runs and schedules", "planner/runs"),
     Part(
         "data", "Pins, backups, restores and moves", "planner/backups contract/test_restic*.py contract/test_freezer.py"
     ),
     Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
-    Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts notify"),
+    Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts planner/logs notify"),
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),
     Part("recovery", "Crashes of skep, and lost or restored state"),
     Part("failover", "Stores, and several servers", "store contract/test_store.py"),

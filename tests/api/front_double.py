@@ -412,6 +412,12 @@ class FrontDouble:
     async def open_several(self, *arguments: Any) -> MergedLog:
         return await self.containers.server().open_several(*arguments)
 
+    async def open_released(self, *arguments: Any) -> MergedLog:
+        return await self.containers.server().open_released(*arguments)
+
+    async def open_removed(self, *arguments: Any) -> MergedLog | None:
+        return await self.containers.server().open_removed(*arguments)
+
     async def announce(self, key: str, reason: str, message: str) -> None:
         self.log.append(Event(len(self.log) + 1, 1_795_329_000.0, key, reason, message))
 

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -456,6 +457,15 @@ def test_a_failed_deploy_shows_the_reason_and_last_output(
     assert (result.code, front.polls) == (1, len(states))
     assert error in result.err
     assert "\n  no such table\nTo see all of it, run `skep logs shop web`." in result.err
+
+
+def test_a_release_that_fails_while_it_runs_shows_its_own_output(shell: Shell, front: StackFront, monkeypatch) -> None:
+    monkeypatch.setattr("skep.cli.wait.released_s", lambda *_: 2.0)
+    for text in ("the old version", "no such table", "the restored version"):
+        front.containers.add("shop_web.1").write(text)
+    front.script.append(_stack("failed", FAILED))
+    error = shell.skep(*DEPLOY, "--wait", "-q").err
+    assert re.search(r"Last output of shop_web.1 on node-a .*:\n  no such table\nTo see all of it", error)
 
 
 def test_a_wait_that_starts_during_or_after_a_rollback_fails(shell: Shell, front: StackFront) -> None:

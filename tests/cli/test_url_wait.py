@@ -48,7 +48,9 @@ def test_only_a_new_and_confirmed_answer_ends_the_wait(capsys: pytest.CaptureFix
 
 def test_the_limit_fails_the_wait_with_cause_and_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.cli.url_wait.ANSWER_S", 0)
-    with pytest.raises(CommandError, match=r"does not answer: HTTP 502\. Check the port\.\nNothing was rolled back"):
+    monkeypatch.setattr("skep.cli.wait.last_outputs", lambda _, names, since_s: [f"The output of {', '.join(names)}"])
+    ending = r"HTTP 502\. Check the port\.\nNothing was rolled back.*\nThe output of web"
+    with pytest.raises(CommandError, match=f"does not answer: {ending}"):
         wait(Leader([BAD]))
 
 

@@ -47,8 +47,21 @@ def start(shell: Shell, *flags: str, stdout: int = subprocess.PIPE, **environ: s
     return subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, env=shell.environ(environ))
 
 
-def test_lines_have_aligned_prefixes_and_keep_their_stream(shell: Shell, first: LoggingContainer) -> None:
-    assert shell.skep(*LOGS) == Result(0, "web.1@node-a  | one\nweb.10@node-b | two\n", "web.1@node-a  | three\n")
+def test_lines_have_aligned_prefixes_and_all_go_into_a_pipe(shell: Shell, first: LoggingContainer) -> None:
+    assert shell.skep(*LOGS) == Result(0, "web.1@node-a  | one\nweb.10@node-b | two\nweb.1@node-a  | three\n", "")
+
+
+def test_on_a_terminal_lines_keep_their_stream(shell: Shell, first: LoggingContainer, monkeypatch) -> None:
+    monkeypatch.setattr(Output, "isatty", lambda self: True)
+    assert shell.skep(*LOGS, "--no-prefix") == Result(0, "one\ntwo\n", "three\n")
+
+
+def test_grep_selects_lines_before_the_tail_counts_them(shell: Shell, first: LoggingContainer) -> None:
+    first.write("One & only", 4)
+    first.write("five", 5)
+    assert shell.skep(*LOGS, "--no-prefix", "--grep", "one").out == "one\nOne & only\n"
+    assert shell.skep(*LOGS, "--no-prefix", "--grep", "One &").out == "One & only\n"
+    assert shell.skep(*LOGS, "--no-prefix", "--grep", "one", "--tail", "1").out == "One & only\n"
 
 
 def test_previous_asks_for_the_saved_output(shell: Shell, first: LoggingContainer) -> None:
@@ -57,8 +70,10 @@ def test_previous_asks_for_the_saved_output(shell: Shell, first: LoggingContaine
 
 
 def test_flags_select_and_format_lines(shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert shell.skep(*LOGS, "-tn1", "--no-prefix").out == "2027-01-15T08:00:02.000000000Z two\n"
-    assert shell.skep(*LOGS, "--since", "2027-01-15T08:00:02Z", "--tail", "all", "--no-prefix").out == "two\n"
+    assert shell.skep(*LOGS, "-tn1", "--no-prefix").out == (
+        "2027-01-15T08:00:02.000000000Z two\n2027-01-15T08:00:03.000000000Z three\n"
+    )
+    assert shell.skep(*LOGS, "--since", "2027-01-15T08:00:02Z", "--tail", "all", "--no-prefix").out == "two\nthree\n"
     assert shell.skep(*LOGS, "--since", "9999-01-01") == Result(0, "", "")
     assert shell.skep(*LOGS, "--since", "9" * 305 + "s") == shell.skep(*LOGS)
     assert json.loads(shell.skep("workload", "logs", "web.1", "-n", "1", "-o", "json").out) == {
@@ -70,7 +85,7 @@ def test_flags_select_and_format_lines(shell: Shell, first: LoggingContainer, mo
         "text": "three",
     }
     monkeypatch.setattr(time, "time_ns", lambda: EPOCH_NS + 62 * SECOND_NS)
-    assert shell.skep(*LOGS, "--since", "1m", "--no-prefix").out == "two\n"
+    assert shell.skep(*LOGS, "--since", "1m", "--no-prefix").out == "two\nthree\n"
 
 
 @pytest.mark.parametrize(
@@ -95,7 +110,7 @@ def test_until_ends_the_output_and_a_tail_counts_back_from_it(shell: Shell, firs
     first.write("four", 4)
     first.write("much later", 60)
     until = (*LOGS, "--no-prefix", "--until", "2027-01-15T08:00:04Z")
-    assert shell.skep(*until) == Result(0, "one\ntwo\nfour\n", "three\n")
+    assert shell.skep(*until) == Result(0, "one\ntwo\nthree\nfour\n", "")
     assert shell.skep(*until, "--tail", "1") == Result(0, "two\nfour\n", "")
     assert shell.skep(*until, "--follow").code == 2
 
@@ -157,7 +172,7 @@ def test_follow_survives_a_server_restart(front: FrontDouble, first: LoggingCont
     with running(front, tmp_path / "s"):
         process = start(Shell(tmp_path / "s"), "-f", "-n1", "--no-prefix")
         assert process.stdout
-        assert process.stdout.readline() == b"two\n"
+        assert [process.stdout.readline() for _ in range(2)] == [b"two\n", b"three\n"]
     first.write("four", 4)
     first.write("five", 5)
     with running(front, tmp_path / "s"), process:

@@ -25,6 +25,7 @@ from skep.model.installation import (
     StoreKind,
     why_not_up,
 )
+from skep.model.kept_logs import LogKeeper
 from skep.model.leadership import LeaderView
 from skep.model.swarm_links import SwarmLink
 from skep.settings.installed import AGE_KEY_FILE
@@ -75,6 +76,7 @@ class FakeHost:
         self.refuses_logins = False
         self.only_client = ""
         self.firewall_error = ""
+        self.keeper_error = ""
         self.routes: dict[str, str] = {}
         """Its source address towards each peer, if that is not its usual one."""
         self.in_the_way = HostObstacles()
@@ -211,6 +213,16 @@ class FakeHost:
         table = self.state.firewall.live
         return table is None or not table.lacking([address])
 
+    async def keep_logs(self, days: int) -> None:
+        async with self._operation("keep_logs"):
+            self._require(self.state.has_python, "Python is not installed")
+            self._require(not self.keeper_error, self.keeper_error)
+            self.change(log_keeper=LogKeeper(days))
+
+    async def remove_kept_logs(self) -> None:
+        async with self._operation("remove_kept_logs"):
+            self.change(log_keeper=None)
+
     async def install_python(self) -> None:
         async with self._operation("install_python"):
             self.change(has_python=True)
@@ -337,7 +349,7 @@ class FakeHost:
     async def remove(self) -> None:
         async with self._operation("remove"):
             self._remove_server()
-            self.change(stamp=None, authorized=frozenset(), is_moving=False, firewall=HostFirewall())
+            self.change(stamp=None, authorized=frozenset(), is_moving=False, firewall=HostFirewall(), log_keeper=None)
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         async with self._operation("image_ids", needs_lock=False):

@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from typing import Any, cast
 
 from skep.controller.operations.logs.connections import LogConnections
-from skep.controller.operations.logs.saved import SavedOutput
-from skep.controller.operations.logs.stream import ReadSaved, WorkloadLogs
+from skep.controller.operations.logs.saved import ReadSaved, SavedOutput
+from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NoNodeEndpointError, Replica, Replicas
 from skep.docker.connection import Connection, Request
 from skep.docker.logs import LogCalls

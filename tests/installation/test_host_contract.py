@@ -10,6 +10,7 @@ from skep.installation.hosts.host import LockedError
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.firewall import FirewallTable, HostFirewall, merged
 from skep.model.installation import Database, HostState, ManagerKey, Membership, Stamp, SwarmState
+from skep.model.kept_logs import LogKeeper
 from tests.engines.host_systems import BARE_SYSTEMD
 from tests.engines.ssh_hosts import SshHosts
 from tests.installation.host_beds import EXITING, FIRST, INVALID, KEYED, SECOND, SHARED, FakeBed, RealBed, real_bed
@@ -63,6 +64,19 @@ async def test_a_bare_host_is_locked_gets_keys_and_loses_them(bed: Bed) -> None:
     bed.cut_power()
     with pytest.raises(UnavailableError, match=host.address):
         await host.examine()
+
+
+async def test_a_keeper_of_logs_needs_no_docker_and_leaves_no_trace(bed: Bed) -> None:
+    host = bed.host
+    async with host.lock("ann"):
+        await host.remove_kept_logs()
+        await host.install_python()
+        for days, remove in ((14, host.remove_kept_logs), (1, host.remove)):
+            await host.keep_logs(30)
+            await host.keep_logs(days)
+            assert (await host.examine()).log_keeper == LogKeeper(days)
+            await remove()
+            assert (await host.examine()).log_keeper is None
 
 
 async def test_a_firewall_is_tried_kept_and_removed(bed: Bed) -> None:

@@ -198,3 +198,17 @@ def test_a_missing_store_key_and_a_damaged_secret_are_both_reported(secrets):
     secrets.path("backup").write_text("damaged")
     with pytest.raises(InvalidError, match=r"(?s)no new key opens the store.*RESTIC_PASSWORD_FILE.*damaged"):
         files_of(secrets)
+
+
+def test_the_days_of_logs_are_checked_and_change_no_file_of_a_server(tmp_path: Path) -> None:
+    secrets = make_folder(tmp_path)
+    found = []
+    for text in ("", "log_days = 0"):
+        secrets.folder.settings_path.write_text(text)
+        found.append(read_settings(secrets.folder, secrets))
+    assert [settings.log_days for settings in found] == [14, 0]
+    assert len({settings.server_files("192.0.2.11", is_shared=True).digest for settings in found}) == 1
+    for value in ("-1", "1.5", "true", '"14d"', "99999"):
+        secrets.folder.settings_path.write_text(f"log_days = {value}")
+        with pytest.raises(InvalidError, match=r"log_days.*whole number of days"):
+            read_settings(secrets.folder, secrets)

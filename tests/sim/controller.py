@@ -16,6 +16,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options, no_other_server
 from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
+from skep.controller.operations.logs.kept import KeptLogs
 from skep.model.alerts import Receiver
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
@@ -126,6 +127,7 @@ class Simulation:
     host: Host | None = None
     installed: Installed | None = None
     source: SourceOptions | None = None
+    kept_logs: KeptLogs | None = None
     git: FakeSource = field(default_factory=FakeSource)
     ask_server: AskServer = no_other_server
     senders: FakeSenders = field(default_factory=FakeSenders)
@@ -175,6 +177,7 @@ class Simulation:
             freezer=gated_freezer(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
             ask_server=self.ask_server,
+            kept_logs=self.kept_logs,
             source=self.git,
         )
         return ControlPlane(

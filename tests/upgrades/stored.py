@@ -17,6 +17,7 @@ import msgspec
 from skep.api.revocations import CERTIFICATES_PATH, LINKS_PATH
 from skep.controller.loop.late_calls import LATE_PATH
 from skep.controller.operations.drain_queue import DRAINED_PATH, DRAINING_PATH
+from skep.controller.operations.logs.keepers import LOG_NODES_PATH
 from skep.controller.repository.records import RESTORED_PATH
 from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
@@ -27,6 +28,7 @@ from skep.model.firewall import FirewallTable
 from skep.model.hosts import HostRecord
 from skep.model.installation import Login, Stamp
 from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
+from skep.model.kept_logs import LogNodes
 from skep.model.layers import CopiedBuilds
 from skep.model.leadership import Home
 from skep.model.maintenance import Maintenance
@@ -77,6 +79,7 @@ KINDS: Mapping[str, type | None] = {
     documents.COPIED_BUILDS_PATH: CopiedBuilds,
     documents.BUILD_BACKUPS_PATH: BuildBackupRecord,
     documents.MEMORY_KILLS_PATH: ClusterKills,
+    LOG_NODES_PATH: LogNodes,
     documents.REPOSITORY_ACCESS_PATH: RepositoryAccess,
     documents.EXPECTED_SERVERS_PATH: ExpectedServers,
     documents.PAUSES_PATH + _SITE: PauseRecord,

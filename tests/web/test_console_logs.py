@@ -47,6 +47,20 @@ def crash(site: Site, name: str) -> None:
     task.container_id = container
 
 
+def test_earlier_lines_are_searched_on_the_server(page: Page, site: Site) -> None:
+    site.log("web.1", "An old Traceback", *numbered(0, 1500))
+    site.open(page, "#/service/web?shell=", Role.VIEWER)
+    expect(texts(page).filter(has_text="line 1499")).to_be_visible()
+    page.get_by_role("searchbox", name="Filter the log").fill("old TRACEBACK")
+    expect(texts(page)).to_have_text([])
+    with page.expect_request(re.compile(r"since=1&grep=old\+traceback")):
+        page.get_by_role("checkbox", name="Earlier lines").check()
+    expect(texts(page)).to_have_text(["An old Traceback"])
+    page.get_by_role("searchbox", name="Filter the log").fill("line 77")
+    expect(texts(page)).to_have_text(["line 77", *numbered(770, 780)])
+    assert_accessible(page)
+
+
 def test_logs_are_merged_coloured_and_filtered(page: Page, site: Site) -> None:
     site.open(page, "#/service/web?shell=", Role.VIEWER)
     expect(texts(page).filter(has_text=FIRST_LINE).first).to_be_visible()

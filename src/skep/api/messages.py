@@ -45,6 +45,15 @@ class OutputLine:
 
 
 @dataclass(frozen=True, slots=True)
+class ReleaseMark:
+    """The start of a workload's release. `time` is as in OutputLine."""
+
+    time: str
+    workload: str
+    image: str
+
+
+@dataclass(frozen=True, slots=True)
 class LogEnd:
     """The end of a complete log stream. A stream that closes without it was cut off."""
 
@@ -136,7 +145,13 @@ Messages = Mapping[str, type | GenericAlias]
 
 EVENT_MESSAGES: Messages = {"message": Event, "gap": LostEvents}
 OVERVIEW_MESSAGES: Messages = {"snapshot": Overview, "change": OverviewChange}
-LOG_MESSAGES: Messages = {"sources": list[LogSource], "lines": list[OutputLine], "warning": LogWarning, "end": LogEnd}
+LOG_MESSAGES: Messages = {
+    "sources": list[LogSource],
+    "lines": list[OutputLine],
+    "release": ReleaseMark,
+    "warning": LogWarning,
+    "end": LogEnd,
+}
 EXEC_MESSAGES: Messages = {"started": ExecStarted, "exit": ExecExited, "error": SessionFailed}
 FORWARD_MESSAGES: Messages = {"started": ForwardStarted, "stopped": ForwardStopped, "error": SessionFailed}
 DOWNLOAD_MESSAGES: Messages = {

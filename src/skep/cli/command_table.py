@@ -123,6 +123,7 @@ ONCE = switch("once", "--once", help="Print the whole overview and exit.")
 REPLICA = argument("name", metavar="NAME[.REPLICA]", completes="replica")
 PREVIOUS = switch("previous", "-p", "--previous", help="Show the output from before the last backup or stop.")
 LOG_LINES = (
+    option("grep", "--grep", metavar="TEXT", help="Only lines with this text. Without capitals, in any case."),
     option("tail", "-n", "--tail", metavar="N", convert=tail, help="Last lines of each container. [default: all]"),
     switch("timestamps", "-t", "--timestamps", help="Show the time of each line, in UTC."),
     switch("no_prefix", "--no-prefix", help="Omit the replica and node before each line."),

@@ -7,7 +7,17 @@ from typing import Generic, Literal, NamedTuple, TypeVar, cast
 
 from skep.cli.api_requests import api_request
 from skep.cli.client import Client, stale_age_s
-from skep.cli.responses import Event, LogEnd, LogSource, LogWarning, LostEvents, OutputLine, Overview, OverviewChange
+from skep.cli.responses import (
+    Event,
+    LogEnd,
+    LogSource,
+    LogWarning,
+    LostEvents,
+    OutputLine,
+    Overview,
+    OverviewChange,
+    ReleaseMark,
+)
 from skep.system.blocking_http import ResponseError, Stream, send
 
 SILENCE_S = 60.0
@@ -30,6 +40,7 @@ LogLines = Sent[Literal["lines"], list[OutputLine]]
 LogMessage = (
     Sent[Literal["sources"], list[LogSource]]
     | LogLines
+    | Sent[Literal["release"], ReleaseMark]
     | Sent[Literal["warning"], LogWarning]
     | Sent[Literal["end"], LogEnd]
 )

@@ -1,4 +1,4 @@
-"""The last output of a failed container, for `describe` and `--wait`."""
+"""The last output of a failed container or release, for `describe` and `--wait`."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -9,6 +9,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.event_stream import EventStream, LogMessage
 from skep.cli.output import INDENT, cut, moment, plain, without_controls
+from skep.cli.responses import OutputLine
 from skep.cli.values import parse_time_ns
 from skep.model import suggest
 
@@ -23,29 +24,35 @@ LAST_LINES_TIMEOUT_S = 3.0
 def last_output(client: Client, workload: str, stack: str, since_s: float = 0.0, *, advises: bool = True) -> list[str]:
     """A paragraph with the last lines of the container that failed last.
 
-    Empty if it has written none since the Unix time `since_s`, or if the workload is gone.
+    With the Unix time `since_s` of a release, earlier lines are left out. If that leaves none, the release's containers
+    take its place, since they may answer with errors and run on. Empty without lines, or if the workload is gone.
     If it `advises`, it ends with the command for all of the output. `stack` is empty if the workload has none.
     """
-    path = f"{path_of('workload', workload)}/logs?failed=true&tail={SEARCHED_LINES}&since={int(since_s)}"
     try:
-        events = list(EventStream[LogMessage](client, path, LAST_LINES_TIMEOUT_S))
+        failed = _lines(client, workload, "failed", since_s)
+        lines = failed or (_lines(client, workload, "released", since_s) if since_s else [])
     except CommandError as error:
         is_gone = isinstance(error, ServerRefusalError) and error.status == HTTPStatus.NOT_FOUND
         return [] if is_gone else ["", f"The last output of {workload} could not be read: {plain(str(error))}"]
-    lines = [line for event in events if event.kind == "lines" for line in event.data]
     if not lines:
         return []
-    texts = [without_controls(line["text"]).expandtabs() for line in lines]
     last = lines[-1]
+    texts = [without_controls(line["text"]).expandtabs() for line in lines if line["id"] == last["id"]]
     replica, node, id = map(plain, (last["replica"], last["node"], last["id"]))
     written = moment(parse_time_ns(last["time"]) // 10**9)
     command = suggest.logs(workload, stack) if stack else suggest.logs(f"{workload}.{id}")
     return [
         "",
-        f"Last output of the failed container of {replica} on {node} ({written}):",
+        f"Last output of {'the failed container of ' if failed else ''}{replica} on {node} ({written}):",
         *(INDENT + cut(text, LAST_LINE_WIDTH) for text in _ending(texts)),
         *([f"To see all of it, run `{command}`."] if id and advises else []),
     ]
+
+
+def _lines(client: Client, workload: str, selection: str, since_s: float) -> list[OutputLine]:
+    path = f"{path_of('workload', workload)}/logs?{selection}=true&tail={SEARCHED_LINES}&since={int(since_s)}"
+    events = EventStream[LogMessage](client, path, LAST_LINES_TIMEOUT_S)
+    return [line for event in events if event.kind == "lines" for line in event.data]
 
 
 def _ending(texts: Sequence[str]) -> list[str]:

@@ -738,10 +738,13 @@ class LogSource(TypedDict):
     id: str
 
 class LogWarning(TypedDict):
-    """The reason why output is missing. `replicas` is empty if their names are unknown."""
+    """The reason why output is missing. `replicas` is empty if their names are unknown.
+
+    `since` is the start of the missing time in RFC 3339, or empty if that is unknown."""
 
     replicas: list[str]
     message: str
+    since: str
 
 class LongFreeze(TypedDict):
     """A host's estimate of a freeze that is too long for a frequent backup, and maybe for any.
@@ -1164,6 +1167,13 @@ class RecoveryView(TypedDict):
     managers: int
     group: str
     recovered: bool
+
+class ReleaseMark(TypedDict):
+    """The start of a workload's release. `time` is as in OutputLine."""
+
+    time: str
+    workload: str
+    image: str
 
 class Remark(TypedDict):
     """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it.
@@ -2037,8 +2047,9 @@ VolumeState: TypeAlias = Literal["pinned", "not-pinned", "unavailable", "lost", 
 class VolumeView(TypedDict):
     """A local volume. `node` is a host name, and is empty if unknown. `services` are those that mount it.
 
-    `sizeBytes` is as of its last transfer, and null before the first. `backupSeconds` is the wall time of its last
-    good backup, or 0. `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
+    `sizeBytes` is as of its last transfer, and null before the first. `sizeSeconds` is the wall time of that
+    transfer, or 0. `backupSeconds` is the wall time of its last good backup, or 0.
+    `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
     `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume."""
@@ -2060,6 +2071,7 @@ class VolumeView(TypedDict):
     isBackupLost: bool
     stackBackups: StackBackupSummary | None
     isProven: bool
+    sizeSeconds: float
 
 class Wait(TypedDict):
     """A time in which requests waited in the proxies, while a release or restart replaced the service. It is no outage.

@@ -292,7 +292,9 @@ def wait_for(
 
 def _late_urls(client: Client, wanted: Sequence[Goal], views: Mapping[str, KeyView], urls: UrlWait) -> CommandError:
     """The error for the URLs that have not answered in time, with the way back from each release."""
-    lines = [urls.failure()]
+    stacks = {url["service"]: _stack_of(views[key]) for key, own in urls.pending.items() for url in own}
+    output = last_outputs(client, stacks, lambda name: released_s(client, f"workload/{name}", math.inf) or 0.0)
+    lines = [urls.failure(), *output]
     for stack in (views[goal.key] for goal in wanted if goal.is_release and goal.key in urls.pending):
         lines += ways_out(stack, views) or ways_back(client, [stack])
     return CommandError("\n".join(lines))

@@ -5,6 +5,7 @@ import re
 
 from skep.model.domains import is_lan_name
 from skep.model.proxy_settings import (
+    FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FILES_FLAG,
     METRICS_FLAGS,
@@ -64,6 +65,8 @@ services:
       - {files_flag}
       - --ping.manualRouting=true
       - --global.checkNewVersion=false
+      # `skep stack logs` shows the requests that fail. No path is logged, because its query may hold a token
+{failed_request_flags}
       # skep reads each domain's requests and failures here, from inside the container
 {metrics_flags}
     stop_grace_period: 15s
@@ -127,6 +130,7 @@ def proxy_stack(email: str) -> str:
         transports_file=TRANSPORTS_FILE,
         transports="\n".join(transports_lines()),
         metrics_flags="\n".join(flag_lines(METRICS_FLAGS)),
+        failed_request_flags="\n".join(flag_lines(FAILED_REQUEST_FLAGS)),
         fallback_labels="\n".join(label_lines(FALLBACK_LABELS)),
     )
 

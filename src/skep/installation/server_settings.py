@@ -30,6 +30,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.firewall import PEER_PORT, FirewallOptions
 from skep.model.folder import STORE_KEY
 from skep.model.installed import names_in
+from skep.model.kept_logs import LOG_DAYS
 from skep.model.restic import Repository
 from skep.model.s3_addresses import S3_FORM, lacks_bucket
 from skep.model.source import SourceOptions
@@ -49,6 +50,8 @@ ENGINE: Final = "unix:///var/run/docker.sock"
 
 SECRET_BYTES_MAX: Final = 500 * 1024 - 1
 """The limit of a Swarm's secret."""
+
+LOG_DAYS_MAX: Final = 3650
 
 _SET_BY_INSTALL: Final = (
     *("state_dir", "config", "socket", "engine", "controller", "installation"),
@@ -80,7 +83,7 @@ class FolderSettings:
 
     With a `source`, the servers get the installation's `id` and its key. No server gets `builder`, the address of the
     host that builds. `new_certificate` is the servers' certificate in `files`, if the folder does not have it yet.
-    With `records_on_servers`, the folder has no record of its builds.
+    With `records_on_servers`, the folder has no record of its builds. `log_days` is for the hosts, and not the servers.
     """
 
     name: str
@@ -94,6 +97,7 @@ class FolderSettings:
     new_certificate: Pair | None = field(default=None, repr=False)
     firewall: FirewallOptions = field(default_factory=FirewallOptions)
     records_on_servers: bool = False
+    log_days: int = LOG_DAYS
 
     @property
     def names(self) -> frozenset[str]:
@@ -198,6 +202,7 @@ class _Reader:
         if document.pop("build_record", "folder") not in ("folder", "servers"):
             self._add_fault("build_record", 'must be "servers" or "folder"')
         firewall = take_firewall(document, self._add_fault)
+        log_days = self._log_days()
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
             self._check_cluster(name, table)
@@ -231,7 +236,16 @@ class _Reader:
             new_certificate,
             firewall,
             records_on_servers,
+            log_days,
         )
+
+    def _log_days(self) -> int:
+        """Take `log_days` out of the document, and return it."""
+        days = self._document.pop("log_days", LOG_DAYS)
+        if type(days) is int and 0 <= days <= LOG_DAYS_MAX:
+            return days
+        self._add_fault("log_days", f"must be a whole number of days up to {LOG_DAYS_MAX}, or 0 to keep no logs")
+        return LOG_DAYS
 
     def _builder(self) -> str:
         """Take `builder` out of the document, and return it. Empty if it is not set."""

@@ -82,6 +82,8 @@ class StepRunner:
             Act.RESET: self._reset,
             Act.UPLOAD: self._upload,
             Act.INSTALL_GIT: self._install_git,
+            Act.KEEP_LOGS: self._keep_logs,
+            Act.REMOVE_LOGS: self._remove_logs,
             Act.REMOVE_SOURCE: self._remove_source,
             Act.CHECK: self._check,
             Act.TRY_BACKUP: self._try_backup,
@@ -283,6 +285,21 @@ class StepRunner:
             self._note(address, f"its state and backups are now in {folder}")
         await self.hosts[address].remove_server()
         await self._examine(address)
+
+    # --- Logs
+
+    async def _keep_logs(self, _: InstallStep, address: str) -> None:
+        """Start a host's keeper. A failure must not stop a release or a rebuild, and the next install tries again."""
+        self._report(address, "starting to keep logs")
+        try:
+            await self.hosts[address].install_python()
+            await self.hosts[address].keep_logs(self.survey.wanted.log_days)
+        except RejectedError as error:
+            self._note(address, f"warning: it keeps no logs. Fix this, and run `skep install` again: {error}")
+
+    async def _remove_logs(self, _: InstallStep, address: str) -> None:
+        self._report(address, "removing the kept logs")
+        await self.hosts[address].remove_kept_logs()
 
     # --- The Swarm's members
 

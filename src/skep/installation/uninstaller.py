@@ -13,7 +13,7 @@ from skep.planner.installation.refusals import about, split_refusal
 from skep.planner.installation.stamps import old_folder_refusal
 from skep.planner.installation.steps import leads
 from skep.planner.installation.survey import addresses, named, store_of
-from skep.planner.installation.text import OPEN_PORTS
+from skep.planner.installation.text import OPEN_PORTS, REMOVE_LOGS
 from skep.specs.endpoints import SshTarget
 
 CONSEQUENCES = (
@@ -100,6 +100,8 @@ class Uninstaller:
         yield f"remove the managers' keys: {named(self.visit.own)}"
         if guarded := [host for host in self.visit.own if host.firewall.exists]:
             yield f"{OPEN_PORTS}: {named(guarded)}"
+        if keeping := [host for host in self.visit.own if host.log_keeper]:
+            yield f"{REMOVE_LOGS}: {named(keeping)}"
         yield from (f"skip {about(address, why)}" for address, why in self.visit.silent.items())
 
     def _state_notes(self) -> Iterator[str]:

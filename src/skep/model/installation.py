@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from skep.model.firewall import HostFirewall, SwarmTraffic
 from skep.model.host_obstacles import HostPort
+from skep.model.kept_logs import LogKeeper
 from skep.model.leadership import LeaderView
 
 SSH_CONFIG = "/opt/skep/ssh/config"
@@ -202,6 +203,7 @@ class HostState:
     authorized: frozenset[ManagerKey] = frozenset()
     firewall: HostFirewall = field(default_factory=HostFirewall)
     traffic: SwarmTraffic = field(default_factory=SwarmTraffic)
+    log_keeper: LogKeeper | None = None
 
     @property
     def address(self) -> str:

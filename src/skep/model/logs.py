@@ -24,11 +24,24 @@ class LogLine(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class LogOptions:
-    """The part of a log to read: the last `tail` lines (None for all), except those before `since_ns`."""
+    """The part of a log to read: the last `tail` lines (None for all), except those before `since_ns`.
+
+    With `grep`, only the lines that contain this text count. An Engine ignores it.
+    """
 
     tail: int | None = None
     since_ns: int = 0
     follow: bool = False
+    grep: str = ""
+
+    @property
+    def reaches_back(self) -> bool:
+        """Whether the request also asks for the lines that hosts have kept."""
+        return bool(self.since_ns or self.grep)
+
+    def matches(self, text: str) -> bool:
+        """Whether a line contains `grep`. If that has no capital letter, it matches in any case."""
+        return not self.grep or self.grep in (text.lower() if self.grep == self.grep.lower() else text)
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,10 +55,23 @@ class LogSource:
 
 @dataclass(frozen=True, slots=True)
 class LogWarning:
-    """The reason why output is missing. `replicas` is empty if their names are unknown."""
+    """The reason why output is missing. `replicas` is empty if their names are unknown.
+
+    `since` is the start of the missing time in RFC 3339, or empty if that is unknown.
+    """
 
     replicas: tuple[str, ...]
     message: str
+    since: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class LogRelease:
+    """The creation of the first container of a workload's release."""
+
+    time_ns: int
+    workload: str
+    image: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,3 +82,4 @@ class LogBatch:
     warnings: Sequence[LogWarning]
     cursor: str
     last: bool = False
+    releases: Sequence[LogRelease] = ()

@@ -12,6 +12,17 @@ METRICS_FLAGS = (
     "--metrics.prometheus.addRoutersLabels=true",
 )
 
+FAILED_REQUEST_FLAGS = (
+    "--accessLog.format=json",
+    "--accessLog.filters.statusCodes=500-599",
+    "--accessLog.fields.defaultMode=drop",
+    *(
+        f"--accessLog.fields.names.{name}=keep"
+        for name in ("DownstreamStatus", "RequestMethod", "RequestHost", "ClientHost", "Duration", "RouterName")
+    ),
+)
+"""The flags that log each failed request. `RequestPath` is left out: before 3.7.3, Traefik adds the query to it."""
+
 QUICK_RELOAD_FLAG = "--providers.providersThrottleDuration=100ms"
 """By default, Traefik applies at most one change of its routes in 2 s."""
 

@@ -16,6 +16,9 @@ TIMEOUT_S = 6 * 3600.0
 RUN_LABEL = "skep.run"
 """The label with a run's name, on its service and containers. They have no label of a workload or a stack."""
 
+JOB_LABEL = "skep.job"
+"""The label with the workload's name, on the containers that run its own command. Hosts keep only their logs."""
+
 
 class RunState(StrEnum):
     """The state of a run. Only `starting` and `running` ever change."""

@@ -27,7 +27,9 @@ _START_FAILED = "starting container failed"
 
 _BUSY_SECRETS = re.compile(r"unable to remount dir as readonly: .*device or resource busy")
 
-_NODE_FAULTS = ("No such container", "node no longer meets constraints")
+_NO_CONTAINER = "No such container"
+
+_NODE_FAULTS = (_NO_CONTAINER, "node no longer meets constraints")
 
 _EXIT = re.compile(r"non-zero exit \((-?\d+)\)")
 
@@ -114,6 +116,11 @@ MUST_EXIST = "skep-must-exist"
 def is_missing_volume(error: str) -> bool:
     """Whether the task's node lacks a volume that has the option MUST_EXIST."""
     return MUST_EXIST in error
+
+
+def is_gone(error: str) -> bool:
+    """Whether the task's node has come back without its container, as after a clean reboot."""
+    return _NO_CONTAINER in error
 
 
 def is_node_fault(error: str) -> bool:

@@ -44,6 +44,7 @@ from skep.system.logs import log
 from skep.system.ssh.connections import Ssh, SshLogins
 from skep.system.ssh.freezer import SshFreezer
 from skep.system.ssh.host_control import SshHostControl
+from skep.system.ssh.kept_logs import SshKeptLogs
 from skep.system.ssh.keys import MachineKeys
 from skep.system.url_probes import HttpProbes
 
@@ -199,6 +200,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         logins=SshLogins(ssh, keys),
         host_control=SshHostControl(ssh),
         freezer=SshFreezer(ssh),
+        kept_logs=SshKeptLogs(ssh),
         log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,
         ask_server=access.ask_server,

@@ -1,6 +1,6 @@
 """The job that is copied from a workload's container."""
 
-from skep.model.runs import RUN_LABEL, Run, RunState, StoredRun
+from skep.model.runs import JOB_LABEL, RUN_LABEL, Run, RunState, StoredRun
 from skep.model.spec import HealthCheck, NetworkAttachment, Port, WorkloadSpec
 from skep.planner.render.container_spec import render
 from skep.planner.runs.copies import container_job
@@ -32,3 +32,11 @@ def test_a_container_loses_all_that_brings_it_traffic_or_an_owner() -> None:
         "HostConfig": {"RestartPolicy": {"Name": "no"}, "NetworkMode": "back"},
         "NetworkingConfig": {"EndpointsConfig": {"back": {}}},
     }
+
+
+def test_a_run_of_the_own_command_names_its_workload_for_the_keeper_of_logs() -> None:
+    spec = WorkloadSpec("web", "web:1", 1)
+    job = container_job(
+        render(spec, spec.image, "skep"), spec, StoredRun(Run("web-1", "web", RunState.STARTING)), "skep"
+    )
+    assert job["Labels"] == {RUN_LABEL: "web-1", JOB_LABEL: "web", "skep.controller": "skep"}

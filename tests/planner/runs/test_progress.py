@@ -57,3 +57,12 @@ def test_all_containers_of_a_run_must_succeed() -> None:
     run = observed(stored, task_parts([failed, task("complete", slot=2)], [NODE]), 10).run
     assert (run.state, run.message) == (RunState.FAILED, "exited with code 3 on worker-1")
     assert observed(stored, task_parts([task("complete")], [NODE]), 10).run.failure is RunFailure.INTERRUPTED
+
+
+def test_a_run_whose_container_a_reboot_has_deleted_says_so() -> None:
+    gone = task("failed", "shutdown", "No such container: web-1.1.m5r9sahp2t5p")
+    run = observed(STORED, task_parts([gone], [NODE]), 10).run
+    assert (run.failure, run.message) == (
+        RunFailure.INTERRUPTED,
+        "Docker on node worker-1 has restarted, as in a reboot",
+    )

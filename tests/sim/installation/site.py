@@ -18,6 +18,7 @@ from skep.installation.surroundings import Builder, Preview, Program, Surroundin
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
 from skep.model.firewall import FirewallOptions, SwarmTraffic, merged
 from skep.model.installation import Database, Membership, StoreKind, SwarmState
+from skep.model.kept_logs import LOG_DAYS, LogKeeper
 from skep.model.source import SourceOptions
 from skep.model.spec import WorkloadSpec
 from skep.model.swarm_links import Channel, SwarmLink
@@ -70,6 +71,8 @@ class Site:
     nat: the address from which a host's packets arrive, unknown to that host.
     """
 
+    log_days = LOG_DAYS
+
     def __init__(self) -> None:
         self.network, self.folder = FakeHosts(hook=self.point), MemoryFolder(self)
         self.hosts = self.network.hosts
@@ -119,7 +122,9 @@ class Site:
 
     def folder_settings(self) -> FolderSettings:
         files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
-        return FolderSettings("prod", {}, {}, self.settings, files, self.source, firewall=self.firewall)
+        return FolderSettings(
+            "prod", {}, {}, self.settings, files, self.source, firewall=self.firewall, log_days=self.log_days
+        )
 
     def fetch(self, platform: object) -> Path:
         return Path("archive")
@@ -332,6 +337,7 @@ class Site:
             assert (state.stamp and state.stamp.serial) == (marker.serial if is_listed else None)
             assert {key.address for key in state.authorized} == set(self.managers if is_listed else ())
             assert state.has_source == (bool(self.source) and address in self.managers)
+            assert state.log_keeper == (LogKeeper(self.log_days) if is_listed and self.log_days else None)
             assert state.firewall.exists == bool(is_listed and self.firewall.is_on)
             if table := state.firewall.live:
                 assert state.firewall.keeps(table)

@@ -44,6 +44,8 @@ def test_a_dry_run_shows_the_plan_and_only_examines() -> None:
     assert site.output.splitlines() == [
         f"set up the managers' SSH keys and logins: {A}, {B}, {C}, {D}",
         f"install Python, and upload skep 1.0.0 (build first): {A}, {B}, {C}",
+        f"keep the containers' logs for 14 days: {A}, {B}, {C}",
+        f"install Python, and keep the containers' logs for 14 days: {D}",
         f"start skep's server: {A}",
         f"install Docker, and form a new Swarm: {A}, {B}, {C}",
         f"install Docker, and join the Swarm as a worker: {D}",
@@ -85,6 +87,7 @@ def test_the_plan_names_all_that_an_old_manager_loses() -> None:
         f"demote to a worker: {B}",
         f"drain, and leave the Swarm: {A}",
         f"remove the managers' SSH keys: {A}",
+        f"delete the kept logs: {A}",
     ]
 
 

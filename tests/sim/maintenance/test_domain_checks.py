@@ -175,7 +175,7 @@ def without(*words: str) -> str:
 
 @with_site(1)
 async def test_the_suggested_lines_make_an_older_file_the_new_one(site):
-    for text, restarts in ((without("no-replica", "metrics"), True), (without("no-replica"), False)):
+    for text, restarts in ((without("no-replica", "accessLog", "metrics"), True), (without("no-replica"), False)):
         await site.deploy_proxy(text)
         before = await site.core.doctor.examine("managers")
         [suggestion] = before.suggestions

@@ -13,7 +13,7 @@ from skep.api.bodies import StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import may_change, until_stop, who
 from skep.api.routes.events import WAIT_S_MAX
-from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
+from skep.api.routes.logs import LOG_STREAM, Grep, Since, Tail, log_options, log_response
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.runs.runs import Runs
@@ -118,10 +118,11 @@ def runs_router(runs: Runs, logs: RunLogs) -> APIRouter:
         follow: bool = False,
         tail: Tail = None,
         since: Since = "0",
+        grep: Grep = "",
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
         """The output of a run, like that of a workload. follow: wait for its containers, and end with the run."""
-        options = log_options(tail, since, follow)
+        options = log_options(tail, since, grep, follow)
         if (await runs.get(name, run)).program and not may_change(request):
             raise HTTPException(403, "the output of a user's command requires skep:admin")
         return await log_response(request, logs.open(name, run, options, last_event_id))

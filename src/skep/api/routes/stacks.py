@@ -17,12 +17,12 @@ from pydantic import Field
 from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, AcceptLoss, FileBody, IfGeneration, Mark, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
-from skep.api.routes.logs import LOG_STREAM, Since, Tail, log_options, log_response
+from skep.api.routes.logs import LOG_STREAM, Grep, Since, Tail, log_options, log_response
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.operations.logs.previous import PreviousLogs
-from skep.controller.operations.logs.stream import WorkloadLogs
+from skep.controller.operations.logs.stream import MergedLog, WorkloadLogs
 from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
@@ -233,17 +233,28 @@ def services_router(
         follow: bool = False,
         tail: Tail = None,
         since: Since = "0",
+        grep: Grep = "",
         previous: bool = False,
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
-        """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
-        as for a workload."""
-        options = log_options(tail, since, follow, previous=previous)
-        selected = _select_services(await status.view(Key(Kind.STACK, name)), service) if service else ()
-        workloads = partial(stacks.deployed, name, [member.id for member in selected])
-        if previous:
-            return await log_response(request, previous_logs.open(await workloads(), options, last_event_id))
-        return await log_response(request, logs.open_several(workloads, options, last_event_id))
+        """The merged output of a stack's services. service: only this one; may be repeated. Without it, the
+        stream also has the failed requests of the stack's domains. The other parameters work as for a workload."""
+        options = log_options(tail, since, grep, follow, previous=previous)
+
+        async def opening() -> MergedLog:
+            try:
+                selected = _select_services(await status.view(Key(Kind.STACK, name)), service) if service else ()
+                workloads = partial(stacks.deployed, name, [member.id for member in selected])
+                deployed = await workloads()
+            except NotFoundError:
+                if previous or not (log := await logs.open_removed(name, service, options, last_event_id)):
+                    raise
+                return log
+            if previous:
+                return await previous_logs.open(deployed, options, last_event_id)
+            return await logs.open_several(workloads, options, last_event_id, "" if service else name)
+
+        return await log_response(request, opening())
 
     return router
 

@@ -29,6 +29,7 @@ def logs(
     Examples:
       skep logs shop web -f --tail 20
       skep logs shop web db --since 2026-01-02T03:00
+      skep logs shop web --grep Traceback
       skep logs shop --since 10m  # skep's decisions
     """
     if selected:

@@ -191,7 +191,9 @@ def _follow(client: Client, run: Run, form: str) -> Run:
     run = _until(client, run, lambda current: current["state"] != "starting")
     if form == "table" and run["startedSeconds"]:
         try:
-            print_logs(client, f"{_path(run)}/logs", run["name"], True, "0", None, False, True, "text")
+            print_logs(
+                client, f"{_path(run)}/logs", run["name"], True, "0", None, False, True, "text", keeps_streams=True
+            )
         except CommandError as error:
             _notify(f"output may be missing: {error}")
     run = _until(client, run, _has_ended)

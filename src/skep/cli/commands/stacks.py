@@ -147,13 +147,17 @@ def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -
     """Show the output of a stack's containers.
 
     Merges the output of all services, or of the given ones, by time. With --follow, also shows services that are
-    deployed later. If some output cannot be read, prints the rest, names the missing replicas and exits 1. For skep's
-    own decisions, use `skep logs NAME`.
+    deployed later. Without a SERVICE, also shows the failed requests of the stack's domains. In an installation,
+    --since and --grep also reach the lines that the hosts have kept, even of a removed stack.
+
+    If some output is missing, prints the rest, names the replicas and the time, and exits 1. For skep's own decisions,
+    use `skep logs NAME`.
 
     \b
     Examples:
       skep stack logs shop --follow --tail 20
       skep stack logs shop web db --since 10m
+      skep stack logs shop --since 7d --grep timeout
     """
     return print_logs(client, _path(name, "logs", selected), ", ".join(selected) or name, **options)
 

@@ -10,14 +10,15 @@ from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Any, TextIO
+from urllib.parse import quote
 
 from skep.cli.api_requests import path_of
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
 from skep.cli.event_stream import EventStream, LogLines, LogMessage, Sent
 from skep.cli.output import RESET, is_colourful, plain, printing, without_controls
-from skep.cli.periods import parse_period
-from skep.cli.responses import LogSource, LogWarning, OutputLine
+from skep.cli.periods import Period, parse_period
+from skep.cli.responses import LogSource, LogWarning, OutputLine, ReleaseMark
 from skep.cli.values import parse_time_ns
 from skep.model.logs import DISORDER_NS, SECOND_NS
 
@@ -32,10 +33,10 @@ def logs(client: Client, name: str, **options: Any) -> int:
     """Show the output of a workload's containers.
 
     Merges the output of all replicas on all nodes by time, including containers that have exited. NAME is a workload,
-    or one replica such as web.3. Each line goes to stdout or stderr, as in its container. With -o json, prints one
-    object per line to stdout.
+    or one replica such as web.3. With -o json, prints one object per line. In an installation, --since and --grep also
+    reach the lines that the hosts have kept.
 
-    If some output cannot be read, prints the rest, names the missing replicas and exits 1. For skep's own decisions,
+    If some output is missing, prints the rest, names the replicas and the time, and exits 1. For skep's own decisions,
     use `skep logs`.
 
     \b
@@ -44,7 +45,7 @@ def logs(client: Client, name: str, **options: Any) -> int:
       skep workload logs web --follow --tail 20
       skep workload logs web.3 --since 10m --timestamps
       skep workload logs shop_db --previous
-      skep workload logs web --no-prefix 2>&1 | grep ERROR
+      skep workload logs web --since 7d --grep ERROR
     """
     return print_logs(client, f"{path_of('workload', name)}/logs", name, **options)
 
@@ -61,18 +62,19 @@ def print_logs(
     form: str,
     previous: bool = False,
     until: str | None = None,
+    grep: str | None = None,
+    keeps_streams: bool = False,
 ) -> int:
-    """Print the log stream at the API path, and return the exit code. Messages refer to its source as `name`."""
+    """Print the log stream at the API path, and return the exit code. Messages refer to its source as `name`.
+
+    If stdout is no terminal, it also gets the containers' stderr, unless the caller `keeps_streams` apart.
+    """
     if previous and follow:
         raise CommandError("--previous and --follow cannot be combined")
     period = parse_period(since, until, follow=follow)
-    query = f"follow={int(follow)}&since={period.since_ns // SECOND_NS}.{period.since_ns % SECOND_NS:09d}"
-    if tail is not None and until is None:
-        query += f"&tail={tail}"
-    if previous:
-        query += "&previous=1"
+    query = _query(period, tail if until is None else None, grep, follow=follow, previous=previous)
     stream = EventStream[LogMessage](client, f"{path}{'&' if '?' in path else '?'}{query}")
-    printer = _Printer(prefix=not no_prefix, timestamps=timestamps)
+    printer = _Printer(prefix=not no_prefix, timestamps=timestamps, marks_all=not grep, keeps_streams=keeps_streams)
     code = 0
     if follow:
         _close_with_stdout(stream)
@@ -89,10 +91,27 @@ def print_logs(
             _write(sys.stdout, [json.dumps(line) for line in event.data])
         elif event.kind == "lines":
             printer.print(event.data)
-        elif event.kind == "warning":
+        elif event.kind == "release" and form != "json" and parse_time_ns(event.data["time"]) <= period.until_ns:
+            printer.add_release(event.data)
+        elif event.kind == "warning" and _concerns(event.data, period):
             _warn(event.data)
             code = 1
+    printer.end()
     return code
+
+
+def _query(period: Period, tail: int | None, grep: str | None, *, follow: bool, previous: bool) -> str:
+    query = f"follow={int(follow)}&since={period.since_ns // SECOND_NS}.{period.since_ns % SECOND_NS:09d}"
+    if tail is not None:
+        query += f"&tail={tail}"
+    if grep:
+        query += f"&grep={quote(grep, safe='', errors='replace')}"
+    return f"{query}&previous=1" if previous else query
+
+
+def _concerns(warning: LogWarning, period: Period) -> bool:
+    """Whether the missing time may begin before the period's end."""
+    return not warning.get("since") or parse_time_ns(warning["since"]) <= period.until_ns
 
 
 def _ending_at(until_ns: float, events: Events) -> Events:
@@ -188,9 +207,15 @@ PALETTE = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 
 
 class _Printer:
-    """Prints lines as `web.3@node | text`. Text for a pipe or a file is not changed."""
+    """Prints lines as `web.3@node | text`. Text for a pipe or a file is not changed.
 
-    def __init__(self, prefix: bool, timestamps: bool) -> None:
+    A notice marks each release before its first line. Without `marks_all`, only a release that has a line gets one.
+    """
+
+    def __init__(self, prefix: bool, timestamps: bool, marks_all: bool, keeps_streams: bool) -> None:
+        self._keeps_streams = keeps_streams or sys.stdout.isatty()
+        self._marks_all = marks_all
+        self._releases: list[ReleaseMark] = []
         self._prefix = prefix
         self._timestamps = timestamps
         self._labels: dict[tuple[str, str], str] = {}
@@ -208,10 +233,34 @@ class _Printer:
                 self._width = max(self._width, len(label))
                 self._colours.setdefault(replica, PALETTE[len(self._colours) % len(PALETTE)])
 
+    def add_release(self, release: ReleaseMark) -> None:
+        """Note a release. They arrive in order of time, and before their lines."""
+        self._releases.append(release)
+
     def print(self, lines: Sequence[OutputLine]) -> None:
         self.add_sources(lines)
+        start = 0
+        for index, line in enumerate(lines if self._releases else ()):
+            if self._releases and self._releases[0]["time"] <= line["time"]:
+                self._print(lines[start:index])
+                self._mark([release for release in self._releases if release["time"] <= line["time"]])
+                start = index
+        self._print(lines[start:])
+
+    def end(self) -> None:
+        """Mark the releases after the last line."""
+        if self._marks_all:
+            self._mark(self._releases[:])
+
+    def _mark(self, releases: Sequence[ReleaseMark]) -> None:
+        del self._releases[: len(releases)]
+        newest = {release["workload"]: release for release in releases}
+        for release in releases if self._marks_all else newest.values():
+            _notify(f"release of {release['workload']} at {release['time'][:19]}Z: {release['image']}")
+
+    def _print(self, lines: Sequence[OutputLine]) -> None:
         for stream, group in groupby(lines, lambda line: line["stream"]):
-            file = sys.stderr if stream == "stderr" else sys.stdout
+            file = sys.stderr if stream == "stderr" and self._keeps_streams else sys.stdout
             terminal = file.isatty()
             colour = terminal and is_colourful()
             _write(file, [self._format(line, terminal, colour) for line in group])

@@ -30,10 +30,13 @@ from skep.controller.node_facts.probes import PROBES, Probes
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.controller.operations.forward_sessions import ForwardSessions
 from skep.controller.operations.logs.connections import LogConnections
+from skep.controller.operations.logs.history import LogHistory
+from skep.controller.operations.logs.keepers import LOG_NODES, LOG_NODES_PATH, Keepers
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NodeEngines, Replicas
+from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.restic_repositories import ResticRepositories
@@ -54,6 +57,7 @@ from skep.controller.status.status import Status
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_services import ClientLogins
+from skep.model.kept_logs import LogNodes
 from skep.model.spec import Key, Kind
 
 
@@ -186,12 +190,26 @@ class Core(Feature):
         self.maintenance_holds = holds
         self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)
-        connections = LogConnections(engines.of_replica, clusters.manager)
-        self.previous_logs = PreviousLogs(world.log_files, catalog, self.replicas, connections, clock)
-        self.logs = WorkloadLogs(self.replicas, connections, clock, self.previous_logs.of_removed)
-        self.run_logs = RunLogs(self.runs, connections, clock)
+        self._build_logs(world, options)
         self.exec = ExecSessions(self.replicas, engines, self.event_log, clock, world.rng)
         self.forwards = ForwardSessions(self.catalog, self.replicas, engines, self.event_log, clock, world.rng)
+
+    def _build_logs(self, world: Dependencies, options: Options) -> None:
+        clock = world.clock
+        engines = self.node_engines
+        self._keepers = None
+        if options.installed and world.kept_logs:
+            records = Documents(self.store, LOG_NODES_PATH, LogNodes, is_disposable=True)  # type: ignore[type-var]
+            nodes = self.hosts.parts.nodes
+            self._keepers = Keepers(
+                options.installed.name, world.kept_logs, world.clusters, engines, nodes, records, clock
+            )
+        connections = LogConnections(engines.of_replica, world.clusters.manager)
+        self.previous_logs = PreviousLogs(world.log_files, self.catalog, self.replicas, connections, clock)
+        read_saved = self.previous_logs.of_removed
+        history = LogHistory(self.catalog, self.observations, self.replicas, read_saved, self._keepers)
+        self.logs = WorkloadLogs(self.replicas, connections, clock, read_saved, history)
+        self.run_logs = RunLogs(self.runs, connections, clock, history)
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.pause.load()
@@ -206,6 +224,8 @@ class Core(Feature):
         supervisor.start(RUNS, self.runs.runner.run)
         supervisor.start(PROBES, self.node_facts.probes.run)
         self._scheduler.start()
+        if self._keepers:
+            supervisor.repeat(LOG_NODES, self._keepers.note_nodes, Alarm(self.clock))
         cluster_changed = Alarm(self.clock)
         self.world.wakeups.listeners.append(cluster_changed.ring)
         supervisor.repeat("cluster names", self.identities.update, cluster_changed)

@@ -9,6 +9,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
+from skep.controller.operations.logs.kept import KeptLogs
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.controller.workloads.swarm.backend import MarkOfLogin, no_logins
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
@@ -136,6 +137,7 @@ class Dependencies:
     host_control: without it, no host can be maintained.
     freezer: without it, a backup `while: frozen` stops its writers.
     log_files: without them, a stop saves no output.
+    kept_logs: without them, or outside an installation, logs reach only as far back as Docker's.
     """
 
     store: Store
@@ -159,5 +161,6 @@ class Dependencies:
     host_control: HostControl | None = None
     freezer: Freezer | None = None
     log_files: LogFiles | None = None
+    kept_logs: KeptLogs | None = None
     ask_server: AskServer = no_other_server
     source: Source | None = None

@@ -19,6 +19,7 @@ from cryptography import x509
 
 from skep.installation.hosts.firewall import host_firewall, swarm_traffic
 from skep.installation.hosts.listeners import read_listeners
+from skep.installation.hosts.log_keeper import log_keeper
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
 from skep.model.errors import shortened
@@ -90,6 +91,7 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         authorized=authorized_in(root["authorized"]),
         firewall=host_firewall(root),
         traffic=swarm_traffic(root),
+        log_keeper=log_keeper(root),
     )
 
 

@@ -96,6 +96,14 @@ class Host(Protocol):
     async def remove_firewall(self) -> None:
         """Remove the table, its file and its unit. nftables stays installed."""
 
+    # --- The logs
+
+    async def keep_logs(self, days: int) -> None:
+        """Install or replace the keeper of the containers' logs, and see it work. It needs Python, and no Docker."""
+
+    async def remove_kept_logs(self) -> None:
+        """Remove the keeper and its files. Docker's own logs stay."""
+
     # --- The server
 
     async def install_python(self) -> None:
@@ -159,7 +167,7 @@ class Host(Protocol):
         """
 
     async def remove(self) -> None:
-        """Remove the server, the managers' keys, the firewall and the stamp. Docker and the Swarm stay as they are."""
+        """Remove the server, the managers' keys, the firewall, the kept logs and the stamp. The Swarm stays."""
 
     # --- Images, which need no lock
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from skep.installation.hosts import build_watch, facts, firewall, scripts, server_access
+from skep.installation.hosts import build_watch, facts, firewall, log_keeper, scripts, server_access
 from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host, LockedError
 from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
@@ -29,6 +29,7 @@ from skep.model.leadership import LeaderView
 from skep.model.swarm_links import SwarmLink
 from skep.specs.endpoints import SshTarget
 from skep.system.files import write_atomically
+from skep.system.kept_logs.programs import program_text
 from skep.system.ssh.connections import SSH_FAILED, Session, Ssh, as_root
 from skep.system.unit_file import UNIT
 
@@ -230,7 +231,8 @@ class SshHost:
         raise LockedError(self.address, holder, self._silence_s)
 
     async def examine(self, peers: Collection[str] = ()) -> HostState:
-        output = await self._run("examine it", scripts.EXAMINE + firewall.EXAMINE, peers=" ".join(peers))
+        script = scripts.EXAMINE + firewall.EXAMINE + log_keeper.EXAMINE
+        output = await self._run("examine it", script, peers=" ".join(peers))
         try:
             root_facts = facts.encoded_facts(output)
             state = facts.host_state(self.address, await self._identify(), root_facts)
@@ -286,6 +288,14 @@ class SshHost:
 
     async def remove_firewall(self) -> None:
         await self._change("remove the firewall", firewall.REMOVE)
+
+    # --- The logs
+
+    async def keep_logs(self, days: int) -> None:
+        await self._change("start the keeper of logs", log_keeper.INSTALL, program=program_text("keeper"), days=days)
+
+    async def remove_kept_logs(self) -> None:
+        await self._change("remove the kept logs", log_keeper.REMOVE)
 
     # --- The server
 
@@ -370,9 +380,8 @@ class SshHost:
         await self._change("remove the server", scripts.REMOVE_SERVER)
 
     async def remove(self) -> None:
-        await self._change(
-            "remove skep", scripts.REMOVE_SERVER + scripts.AUTHORIZE + firewall.REMOVE + scripts.FORGET, lines=""
-        )
+        script = scripts.REMOVE_SERVER + scripts.AUTHORIZE + firewall.REMOVE + log_keeper.REMOVE + scripts.FORGET
+        await self._change("remove skep", script, lines="")
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         listed = facts.plain_facts(await self._run("list its images", scripts.LIST_IMAGES))

@@ -1,10 +1,11 @@
 """Suggests the lines that an older proxy's file lacks. The file is the user's, so their absence is no finding."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from skep.model.engine import Service
 from skep.model.json import list_at
 from skep.model.proxy_settings import (
+    FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FALLBACK_ROUTER,
     FALLBACK_SERVICE_LABEL,
@@ -44,8 +45,9 @@ def proxy_suggestions(swarm: SwarmData) -> Iterator[str]:
         hold = missing_hold_lines(service.spec)
         if _is_like_stock(own):
             labels = _missing_labels(service)
-            if metrics or labels or hold.is_needed:
-                yield "\n".join(_lines(service, metrics, labels, hold))
+            log = () if any(flag.startswith("--accesslog") for flag in own) else FAILED_REQUEST_FLAGS
+            if metrics or log or labels or hold.is_needed:
+                yield "\n".join(_lines(service, metrics, log, labels, hold))
         elif has_domains and hold.is_needed:
             yield "\n".join(_hold_requirements(service, hold))
         if has_domains and not (takes_metrics or _serves_counters(service)):
@@ -79,13 +81,18 @@ def _missing_labels(service: Service) -> dict[str, str]:
     return {label: value for label, value in wanted.items() if label.lower() not in written}
 
 
-def _lines(service: Service, metrics: list[str], labels: dict[str, str], hold: HoldLines) -> Iterator[str]:
+def _lines(
+    service: Service, metrics: list[str], log: Sequence[str], labels: dict[str, str], hold: HoldLines
+) -> Iterator[str]:
     """An instruction, and then a part of a stack file."""
-    effect = "That restarts the proxy" if metrics or hold.is_needed else "That restarts nothing"
+    effect = "That restarts the proxy" if metrics or log or hold.is_needed else "That restarts nothing"
     yield " ".join((f"Add these lines to {service.name} in its stack file, and deploy it. {effect}.", *hold.steps))
     yield from _service_head(service)
-    if metrics or hold.flags:
+    if metrics or log or hold.flags:
         yield "    command:"
+    if log:
+        yield "      # `skep stack logs` then shows the requests that fail"
+        yield from flag_lines(log)
     if metrics:
         yield f"      # skep then counts failed requests, from the metrics at {METRICS_ADDRESS}"
         yield from flag_lines(metrics)

@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from skep.model.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
+from skep.model.kept_logs import LogKeeper
 from skep.planner.installation.firewall import early_tables, to_open, to_tighten
 from skep.planner.installation.stamps import reached_stamp
-from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, store_of
+from skep.planner.installation.survey import InstallationSurvey, addresses, can_keep_logs, is_manager, store_of
 
 
 class Act(Enum):
@@ -20,6 +21,8 @@ class Act(Enum):
     GRANT = auto()
     UPLOAD = auto()
     INSTALL_GIT = auto()
+    KEEP_LOGS = auto()
+    REMOVE_LOGS = auto()
     CHECK = auto()
     TRY_BACKUP = auto()
     REVIVE = auto()
@@ -89,6 +92,7 @@ def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, m
     has_leavers = bool(survey.retiring or survey.unlisted or survey.silent.keys() - set(survey.wanted.listed))
     source = survey.wanted.source
     work = _step(Act.INSTALL_GIT, (host for host in survey.managers if source and not host.has_git), store)
+    work += _log_steps(survey, store)
     work += _server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))
     if added or (must_join and not has_leavers):
         work += _step(Act.JOIN, servers, store)
@@ -111,6 +115,15 @@ def _step(act: Act, hosts: Iterable[HostState], store: StoreKind) -> list[Instal
     """A list with one step for these hosts, or an empty one if there are none."""
     found = addresses(hosts)
     return [InstallStep(act, found, store)] if found else []
+
+
+def _log_steps(survey: InstallationSurvey, store: StoreKind) -> list[InstallStep]:
+    """The step that starts or removes the keepers of logs. It precedes a join, so that they see each container."""
+    days = survey.wanted.log_days
+    if not days:
+        return _step(Act.REMOVE_LOGS, (host for host in survey.listed if host.log_keeper), store)
+    differing = (host for host in survey.listed if host.log_keeper != LogKeeper(days))
+    return _step(Act.KEEP_LOGS, filter(can_keep_logs, differing), store)
 
 
 def _present_servers(survey: InstallationSurvey) -> list[HostState]:

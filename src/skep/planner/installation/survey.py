@@ -12,6 +12,8 @@ from skep.model.hosts import Install
 from skep.model.installation import Ancestry, HostState, Membership, Setup, Stamp, StoreKind
 from skep.model.source import SourceOptions
 
+KEEPER_PYTHON = (3, 8)
+
 
 @dataclass(frozen=True, slots=True)
 class Consent:
@@ -39,6 +41,7 @@ class Wanted:
     digest: hashes the settings for an address, a kind of store and a controller name.
     settings: the names of the folder's settings, as in `ForeignSkep`.
     created_groups: the groups whose machines skep creates.
+    log_days: how long the hosts keep logs, or 0 if they keep none.
     """
 
     stamp: Stamp
@@ -54,6 +57,7 @@ class Wanted:
     source: SourceOptions | None = None
     firewall: FirewallOptions = field(default_factory=FirewallOptions)
     created_groups: tuple[str, ...] = ()
+    log_days: int = 0
 
     @property
     def listed(self) -> tuple[str, ...]:
@@ -226,6 +230,11 @@ def is_split(hosts: Iterable[HostState]) -> bool:
         and (other.swarm.address or other.address) not in host.swarm.managers
         for host, other in permutations(leading, 2)
     )
+
+
+def can_keep_logs(host: HostState) -> bool:
+    """Whether the host has systemd, and has or can get a Python for the keeper of logs."""
+    return host.has_systemd and (host.python or (0, 0)) >= KEEPER_PYTHON
 
 
 def store_of(host: HostState) -> StoreKind | None:

@@ -7,7 +7,7 @@ from skep.model.installation import HostState, Membership, why_not_up
 from skep.planner.installation.firewall import wanted_table, widened
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
 from skep.planner.installation.steps import Act, InstallPlan, InstallStep
-from skep.planner.installation.survey import InstallationSurvey, is_manager, named
+from skep.planner.installation.survey import KEEPER_PYTHON, InstallationSurvey, can_keep_logs, is_manager, named
 
 NO_QUORUM = (
     "the Swarm has no quorum, so only keys and stopped servers are repaired. Bring its managers back. If they are gone "
@@ -16,7 +16,10 @@ NO_QUORUM = (
 
 OPEN_PORTS = "remove the firewall, so that anyone can reach the cluster's ports"
 
+REMOVE_LOGS = "delete the kept logs, and keep no more"
+
 _TEXTS = {
+    Act.REMOVE_LOGS: REMOVE_LOGS,
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
     Act.GRANT: "set up the managers' SSH keys and logins",
     Act.INSTALL_GIT: "install git, with an SSH client and CA certificates",
@@ -52,9 +55,9 @@ def plan_lines(survey: InstallationSurvey, plan: InstallPlan, *, has_other_work:
 def short_plan(survey: InstallationSurvey, plan: InstallPlan) -> dict[str, list[str]]:
     """The `plan_lines` below a heading that names the hosts. Only a change of fewer hosts names its own.
 
-    Every new Swarm needs keys and servers, so its plan leaves those steps out. Empty if no host changes.
+    Every new Swarm needs keys, logs and servers, so its plan leaves those steps out. Empty if no host changes.
     """
-    implied = (Act.GRANT, Act.START) if survey.founds else ()
+    implied = (Act.GRANT, Act.KEEP_LOGS, Act.START) if survey.founds else ()
     changes = [(text, hosts) for act, text, hosts in _shared_changes(survey, plan) if act not in implied]
     changed = dict.fromkeys(address for _, hosts in changes for address in hosts)
     lines = [text if {*hosts} == changed.keys() else f"{text}: {', '.join(hosts)}" for text, hosts in changes]
@@ -87,8 +90,21 @@ def _changes(survey: InstallationSurvey, plan: InstallPlan, step: InstallStep) -
     for host in (host for host in survey.hosts if host.address in step.hosts):
         if text := _TEXTS.get(step.act) or _server_change(survey, step, host):
             yield host.address, text
-        if text := _firewall_change(survey, step, host):
+        if text := _firewall_change(survey, step, host) or _log_change(survey, step, host):
             yield host.address, text
+
+
+def _log_change(survey: InstallationSurvey, step: InstallStep, host: HostState) -> str:
+    """Word what a step does to a host's kept logs, or return "". A manager gets its Python with the upload."""
+    if step.act is Act.RELEASE and host.log_keeper:
+        return "delete the kept logs"
+    if step.act is not Act.KEEP_LOGS:
+        return ""
+    days = survey.wanted.log_days
+    keep = f"keep the containers' logs for {days} day{'' if days == 1 else 's'}"
+    if host.log_keeper and host.log_keeper.days >= days:
+        return "update the keeper of logs" if host.log_keeper.days == days else f"{keep}, and delete older ones"
+    return keep if host.has_python or host.address in survey.wanted.managers else f"install Python, and {keep}"
 
 
 def _firewall_change(survey: InstallationSurvey, step: InstallStep, host: HostState) -> str:
@@ -149,6 +165,10 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
         yield "Managers get root on all hosts. Each makes its own SSH key, which works only from its address."
     yield from _source_notes(survey, plan)
     yield from _firewall_notes(survey, plan)
+    unable = [host for host in survey.listed if not can_keep_logs(host)]
+    if unable and survey.wanted.log_days and plan.steps:
+        python = ".".join(map(str, KEEPER_PYTHON))
+        yield f"Warning: no logs are kept on {named(unable)}. That needs systemd, and Python {python} or later."
     if not survey.founds and not survey.is_own:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:

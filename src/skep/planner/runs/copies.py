@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import with_workload
-from skep.model.runs import RUN_LABEL, StoredRun
+from skep.model.runs import JOB_LABEL, RUN_LABEL, StoredRun
 from skep.model.spec import WorkloadSpec
 from skep.planner.render.service_spec import CONTROLLER_LABEL, if_set
 
@@ -59,7 +59,7 @@ def _as_job(
     labels = _labels(object_at(container, "Labels"), stored.run.name, controller)
     job = {**_without(container, "OpenStdin"), "Labels": labels, "Healthcheck": _NO_CHECK}
     if not stored.command:
-        return job
+        return {**job, "Labels": {**labels, JOB_LABEL: spec.name}}
     job = _without(job, "Hostname", arguments)  # a host name is also a name in Docker's DNS
     is_alone = stored.replaces_entrypoint or (spec.command and not kept_entrypoint(spec))
     field = entrypoint if is_alone else arguments

@@ -17,6 +17,7 @@ from skep.model.swarm_errors import (
     START_ATTEMPTS,
     exit_code,
     is_failed_start,
+    is_gone,
     is_node_fault,
     is_start_race,
 )
@@ -88,7 +89,8 @@ def _task_end(task: Task, node: Node | None, name: str) -> Verdict | None:
         return failure(RunFailure.NODE_DOWN, f"node {name} {'is down' if node else 'has left the Swarm'}")
     if task.state in ("failed", "rejected", "shutdown", "orphaned") or task.desired_state not in WANTED_STATES:
         is_drained = node is not None and node.availability == "drain"
-        why = f"node {name} was drained" if is_drained else task.error or "Swarm stopped its container"
+        error = f"Docker on node {name} has restarted, as in a reboot" if is_gone(task.error) else task.error
+        why = f"node {name} was drained" if is_drained else error or "Swarm stopped its container"
         return failure(RunFailure.INTERRUPTED, why)
     return None
 

@@ -657,6 +657,7 @@ export interface LogSource {
 export interface LogWarning {
   replicas: Array<string>;
   message: string;
+  since: string;
 }
 
 export interface LongFreeze {
@@ -1041,6 +1042,12 @@ export interface RecoveryView {
   managers: number;
   group: string;
   recovered: boolean;
+}
+
+export interface ReleaseMark {
+  time: string;
+  workload: string;
+  image: string;
 }
 
 export interface Remark {
@@ -1919,6 +1926,7 @@ export interface VolumeView {
   isBackupLost: boolean;
   stackBackups: StackBackupSummary | null;
   isProven: boolean;
+  sizeSeconds: number;
 }
 
 export interface Wait {

@@ -7,6 +7,9 @@ The *backlog* is the output that existed when the stream started.
 Read `stream.py` first. It merges one reader (`reader.py`) for each container, and each of those opens its log
 through `connections.py`. `cursor.py` defines positions.
 
+A request with a start time or a text *reaches back*. `history.py` then finds its gaps and releases, and asks the hosts
+of an installation for the lines that they keep (`keepers.py`). `kept.py` serves each host as one more reader.
+
 `run_logs.py` opens the output of a job's run. `previous.py` saves a Swarm service's output before skep stops it,
 which `recorder.py` reads and `packed.py` compresses. `saved.py` serves it as one more reader of a stream.
 """

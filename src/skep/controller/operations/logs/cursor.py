@@ -14,6 +14,9 @@ import msgspec
 from skep.model.errors import Fault, InvalidError
 from skep.model.logs import LogLine
 
+KEY_BYTES = 6
+"""The size of a container's key in a cursor."""
+
 
 class Mark(NamedTuple):
     """The time of the last line that was read, and the number of lines read with exactly that time.
@@ -88,7 +91,7 @@ def lines_after(start: Position) -> Callable[[LogLine], bool]:
 
 def cursor_key(container: str) -> bytes:
     """A short hash of a container's ID. A cursor must fit into an HTTP header."""
-    return hashlib.blake2s(container.encode(), digest_size=6).digest()
+    return hashlib.blake2s(container.encode(), digest_size=KEY_BYTES).digest()
 
 
 def encode_cursor(positions: Mapping[bytes, Position | None]) -> str:

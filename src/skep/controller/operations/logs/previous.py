@@ -11,11 +11,10 @@ import msgspec
 from skep.controller.operations.logs.connections import RESPONSE_TIMEOUT_S, LogConnections
 from skep.controller.operations.logs.cursor import decode_cursor
 from skep.controller.operations.logs.packed import PackedLog, by_replica, newest
-from skep.controller.operations.logs.reader import source_of
 from skep.controller.operations.logs.recorder import Recorder
-from skep.controller.operations.logs.saved import SavedOutput
+from skep.controller.operations.logs.saved import SavedOutput, is_selected
 from skep.controller.operations.logs.stream import MergedLog
-from skep.controller.operations.node_engines import ID_PREFIX_MIN, Replica, Replicas
+from skep.controller.operations.node_engines import Replicas
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
@@ -135,13 +134,12 @@ class PreviousLogs:
             )
         return MergedLog(self.connections, self.clock, options, (), positions, saved.part(options))
 
-    async def of_removed(self, names: Collection[str], options: LogOptions, existing: Sequence[Replica]) -> SavedOutput:
-        """The saved output of the containers that are not among the `existing` ones.
+    async def of_removed(self, names: Collection[str], options: LogOptions, readable: Collection[str]) -> SavedOutput:
+        """The saved output of the containers whose IDs, as in their sources, are not `readable` elsewhere.
 
         Its warnings name losses after the options' start time. A request without that time asks only for the lines
         that are left, as with a rotated log.
         """
-        readable = {source_of(replica).id for replica in existing}
         outputs = []
         for name in names:
             try:
@@ -159,7 +157,7 @@ class PreviousLogs:
     async def _saved(self, name: str) -> _File:
         key, selector = await self.replicas.split(name)
         saved = _decoded(await self.files.read((await self.catalog.require(key)).uid) if self.files else b"")
-        logs = [packed for packed in saved.logs if not selector or _is_selected(packed.source, name, selector)]
+        logs = [packed for packed in saved.logs if not selector or is_selected(packed.source, name, selector)]
         return replace(saved, logs=logs)
 
 
@@ -189,11 +187,6 @@ def _loss_warnings(saved: _File, selected: Sequence[PackedLog], since_ns: int) -
         if packed.is_cut:
             cause = f"a stop deleted the lines before {time_text(packed.blocks[0].first_ns / SECOND_NS)}"
             yield LogWarning((packed.source.replica,), f"{cause}. skep saves only the end of a long log")
-
-
-def _is_selected(source: LogSource, name: str, selector: str) -> bool:
-    is_id = len(selector) >= ID_PREFIX_MIN and source.id.startswith(selector[: len(source.id)])
-    return is_id or selector == source.node or name in (source.replica, f"{source.replica}@{source.node}")
 
 
 def _decoded(data: bytes) -> _File:

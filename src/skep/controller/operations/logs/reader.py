@@ -16,7 +16,7 @@ from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.node_engines import Replica
 from skep.model.engine import EXITED_STATES
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
-from skep.model.logs import DISORDER_NS, LogLine, LogOptions, LogSource
+from skep.model.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
 from skep.ports import Clock
 
 BUFFER_BYTES = 512 * 1024
@@ -52,6 +52,13 @@ def source_of(replica: Replica) -> LogSource:
     return LogSource(replica.name, replica.node_name, replica.id[:12])
 
 
+def workload_of(replica: Replica) -> str:
+    """The name of a replica's workload. A host name may have dots."""
+    if replica.task and not replica.task.slot:
+        return replica.name.removesuffix(f".{replica.node_name}")
+    return replica.name.rpartition(".")[0]
+
+
 def size_of(line: LogLine) -> int:
     """The approximate memory that a line takes, in bytes."""
     return len(line.text) + 150
@@ -59,13 +66,14 @@ def size_of(line: LogLine) -> int:
 
 @dataclass(frozen=True, slots=True)
 class ReaderContext:
-    """The parts that all readers of a stream share. `warn` takes a replica's name and the reason for missing output."""
+    """The parts that all readers of a stream share. `on_deleted` gets an ended replica whose container is gone."""
 
     connections: LogConnections
     clock: Clock
     options: LogOptions
     wake: Callable[[], None]
-    warn: Callable[[str, str], None]
+    warn: Callable[[LogWarning], None]
+    on_deleted: Callable[[Replica], None]
 
 
 class LogReader:
@@ -97,6 +105,10 @@ class LogReader:
         self._expected_lines = 0
         self.task = asyncio.create_task(self._run(), name=f"log of {replica.name}")
         self.task.add_done_callback(lambda _: self._leave_backlog())
+
+    @property
+    def workload(self) -> str:
+        return workload_of(self._replica)
 
     @property
     def done(self) -> bool:
@@ -141,15 +153,17 @@ class LogReader:
                     await self._read()
             except NotFoundError:
                 if not self._at_end and max(self._read_to.stdout, self._read_to.stderr).lines:
-                    self._context.warn(self._replica.name, REMOVED)
+                    self._warn(REMOVED)
                 elif not self._at_end and self._listed and self._replica.running:
-                    self._context.warn(self._replica.name, NOT_FOUND.format(node=self._replica.node_name))
+                    self._warn(NOT_FOUND.format(node=self._replica.node_name))
+                elif not self._at_end and self._listed:
+                    self._context.on_deleted(self._replica)
                 self._read_to.finished = True
             except SkepError as error:
                 if not self._has_warned:
                     node = f"node {self._replica.node_name}"
                     needs_node = isinstance(error, UnavailableError) and node not in str(error)
-                    self._context.warn(self._replica.name, f"{node}: {error}" if needs_node else str(error))
+                    self._warn(f"{node}: {error}" if needs_node else str(error))
                 self._has_warned = True
                 self.unreadable = isinstance(error, RejectedError)
                 if self._context.options.follow and self._listed and not self.unreadable:
@@ -157,6 +171,9 @@ class LogReader:
                     await self._context.clock.sleep(RETRY_S)
                     continue
             return
+
+    def _warn(self, message: str) -> None:
+        self._context.warn(LogWarning((self._replica.name,), message))
 
     async def _read(self) -> None:
         """Alternate between catching up and waiting for more. Only the last read takes an unfinished line."""
@@ -239,6 +256,12 @@ class LogReader:
     async def _tail(self) -> AsyncGenerator[list[LogLine]]:
         """Yield the requested tail, and set the position to its start."""
         count = self._context.options.tail or 0
+        if count and self._context.options.grep:
+            self._locate(await self._before_matches(count))
+            async with aclosing(self._resume(follow=False)) as log:
+                async for lines in log:
+                    yield lines
+            return
         if (short := await self._short_tail(count)) is not None:
             yield short
             return
@@ -247,6 +270,15 @@ class LogReader:
                 if not self._located:
                     self._locate(Position.before(lines[0].time_ns))
                 yield lines
+
+    async def _before_matches(self, count: int) -> Position:
+        """The position before the last `count` lines that match. An engine can only count all lines."""
+        options = self._context.options
+        times_ns: deque[int] = deque(maxlen=count)
+        async with self._open(LogOptions(None, options.since_ns)) as log:
+            async for lines in log:
+                times_ns += (line.time_ns for line in lines if options.matches(line.text))
+        return Position.before(min(times_ns, default=options.since_ns))
 
     async def _short_tail(self, count: int) -> list[LogLine] | None:
         """Return exactly the last `count` lines, or None if they do not fit into the buffer."""
@@ -288,7 +320,7 @@ class LogReader:
                 if lines and last.lines and lines[0].time_ns > last.latest_ns:
                     if follow:
                         return  # the next read decides whether lines are missing
-                    self._context.warn(self._replica.name, ROTATED)
+                    self._warn(ROTATED)
                 is_new = lines_after(start)
                 while lines:
                     yield list(filter(is_new, lines))

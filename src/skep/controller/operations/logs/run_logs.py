@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import decode_cursor
+from skep.controller.operations.logs.history import LogHistory, Past, Subject
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import Replica, task_replica
 from skep.controller.runs.runs import Runs
@@ -21,7 +22,8 @@ LIST_INTERVAL_S = 0.1
 class RunLogs:
     """Opens the log streams of runs. A stream that follows a run waits for its containers, and ends with it."""
 
-    def __init__(self, runs: Runs, connections: LogConnections, clock: Clock) -> None:
+    def __init__(self, runs: Runs, connections: LogConnections, clock: Clock, history: LogHistory) -> None:
+        self._history = history
         self._runs = runs
         self._connections = connections
         self._clock = clock
@@ -31,9 +33,14 @@ class RunLogs:
         run, parts = await self._runs.containers(workload, name)
         hidden = self._runs.hidden_values(workload)
         replicas = _replicas(run, parts, hidden)
-        if run.started_s and not run.state.is_active and not any(replica.container for replica in replicas):
+        has_ended = bool(run.started_s) and not run.state.is_active
+        if has_ended:  # all of its time is asked for, so that a deleted container is a gap
+            options = replace(options, since_ns=max(1, options.since_ns))
+        subject = Subject([run.workload], run=run)
+        past = await self._history.of(subject, options, replicas) if options.reaches_back else Past()
+        if has_ended and not (past.searches or past.warnings or any(replica.container for replica in replicas)):
             raise RefusedError(f"the output of run {name} is gone, because Docker no longer has its container")
-        log = MergedLog(self._connections, self._clock, options, replicas, positions)
+        log = MergedLog(self._connections, self._clock, options, replicas, positions, past=past)
 
         async def listing(age_s: float) -> Sequence[Replica]:
             nonlocal run

@@ -2,12 +2,13 @@
 
 import heapq
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from copy import copy
 from dataclasses import dataclass
 
 from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.logs.packed import PackedLog, by_replica
+from skep.controller.operations.node_engines import ID_PREFIX_MIN
 from skep.model.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
 
 
@@ -19,9 +20,13 @@ class SavedOutput:
     warnings: Sequence[LogWarning] = ()
 
     def part(self, options: LogOptions) -> "SavedOutput":
-        """The lines that the options' start time selects from the tail of each replica."""
+        """The lines that the options' start time selects from the tail of each replica.
+
+        A stream drops the lines that do not match as it sends them, so only a tail needs that done here.
+        """
         parts = []
-        for logs in by_replica(self.logs):
+        needs_matches = options.grep and options.tail is not None
+        for logs in by_replica(_matching(log, options) if needs_matches else log for log in self.logs):
             newer = 0
             for log in logs:
                 tail = log if options.tail is None else log.tail(options.tail - newer)
@@ -29,6 +34,21 @@ class SavedOutput:
                 newer += log.count
         kept = (log for log in reversed(parts) if log.blocks)
         return SavedOutput(sorted(kept, key=lambda log: log.blocks[0].first_ns), self.warnings)
+
+
+ReadSaved = Callable[[Collection[str], LogOptions, Collection[str]], Awaitable[SavedOutput]]
+"""Reads the output that stops have deleted, as `PreviousLogs.of_removed`."""
+
+
+def _matching(log: PackedLog, options: LogOptions) -> PackedLog:
+    lines = (line for _, line in log.lines(options.since_ns) if options.matches(line.text))
+    return PackedLog(log.source).with_lines(lines)
+
+
+def is_selected(source: LogSource, name: str, selector: str) -> bool:
+    """Whether a name such as `web.3`, whose selector is `3`, means this container."""
+    is_id = len(selector) >= ID_PREFIX_MIN and source.id.startswith(selector[: len(source.id)])
+    return is_id or selector == source.node or name in (source.replica, f"{source.replica}@{source.node}")
 
 
 class SavedReader:

@@ -1,7 +1,7 @@
 // Draws one line of a log.
 
 import { h } from "../../core/dom.js";
-import { clock, timestamp } from "../../core/time.js";
+import { clock, now, timestamp } from "../../core/time.js";
 import { styledText } from "../styled-text.js";
 import { styledRuns } from "./history.js";
 
@@ -9,10 +9,13 @@ import { styledRuns } from "./history.js";
 
 /** A line can have 1 MiB, which takes long to lay out. The rest is shown on request. */
 const CHARACTERS_SHOWN = 2000;
+/** An older line has its date too. */
+const DATED_S = 12 * 3600;
 
 /** @param {LogLine} line */
 export function logRow({ time, replica, node, stream, text }) {
   const seconds = Date.parse(`${time.slice(0, 19)}Z`) / 1000;
+  const isOld = now() - seconds > DATED_S;
   const content = h("span", { class: "log-text" }, coloured(text.slice(0, CHARACTERS_SHOWN)));
   if (text.length > CHARACTERS_SHOWN) {
     const onclick = () => content.replaceChildren(h("span", null, coloured(text)));
@@ -22,9 +25,9 @@ export function logRow({ time, replica, node, stream, text }) {
   return h(
     "div",
     { class: `log-line ${stream}` },
-    h("time", { title: timestamp(seconds) + time.slice(19, 23) }, clock(seconds)),
+    h("time", { title: timestamp(seconds) + time.slice(19, 23) }, isOld ? timestamp(seconds) : clock(seconds)),
     " ",
-    h("span", { class: "log-source", title: `${replica} on ${node}, ${stream}` }, replica),
+    h("span", { class: "log-source", title: node && `${replica} on ${node}, ${stream}` }, replica),
     " ",
     stream === "stderr" && h("span", { class: "sr-only" }, "stderr "),
     content,

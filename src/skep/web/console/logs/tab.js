@@ -16,6 +16,8 @@ import { LogList } from "./list.js";
 const TAIL_LINES = 2000;
 const TAIL_LINES_EACH = { least: 10, most: 1000 };
 const WARNINGS_KEPT = 20;
+/** A search of the kept lines begins once the user has not typed for this long. */
+const SEARCH_DELAY_MS = 400;
 
 export class LogsTab {
   #subject;
@@ -33,7 +35,20 @@ export class LogsTab {
   #hasChanged = false;
   /** @type {Map<string, number>} The time of each warning. */
   #warnings = new Map();
+  /** @type {LogLine[]} The marks of the releases whose lines are yet to come, oldest first. */
+  #releases = [];
+  #searchTimer = 0;
 
+  #filter = h("input", {
+    type: "search",
+    "aria-label": "Filter the log",
+    placeholder: "Only lines with…",
+    autocapitalize: "off",
+    spellcheck: "false",
+    maxlength: 1000,
+    oninput: () => this.#onFilter(),
+  });
+  #earlier = h("input", { type: "checkbox", onchange: () => this.#select() });
   #failed = h("input", { type: "checkbox", onchange: () => this.#select() });
   #failedLabel = h("label", { class: "console-check" }, this.#failed, "Last failure");
   #status = h("p", { class: "console-status" });
@@ -50,17 +65,10 @@ export class LogsTab {
       this.#select();
     };
     this.#choice = new ReplicaChoice(subject, "logs", onChange, signal);
-    /** @type {HTMLInputElement} */
-    const filter = h("input", {
-      type: "search",
-      "aria-label": "Filter the log",
-      placeholder: "Only lines with…",
-      autocapitalize: "off",
-      spellcheck: "false",
-      oninput: () => this.#list.setFilter(filter.value),
-    });
+    const earlier = h("label", { class: "console-check" }, this.#earlier, "Earlier lines");
     const legend = h("span", { class: "log-legend wide-only", "aria-hidden": true }, "stderr");
-    const tools = h("div", { class: "console-tools" }, this.#choice.element, filter, this.#failedLabel, legend);
+    const controls = [this.#choice.element, this.#filter, earlier, this.#failedLabel, legend];
+    const tools = h("div", { class: "console-tools" }, controls);
     this.element = h("div", null, tools, this.#list.element, this.#status, this.#warningList);
     // A replica without a container has no log yet, and a deleted service may return.
     store.subscribe(({ all, services }) => {
@@ -94,6 +102,18 @@ export class LogsTab {
     this.#list.focus();
   }
 
+  #onFilter() {
+    this.#list.setFilter(this.#filter.value);
+    clearTimeout(this.#searchTimer);
+    this.#searchTimer = setTimeout(() => this.#select(), SEARCH_DELAY_MS);
+  }
+
+  /** The query for the lines that hosts have kept. Any start time asks for them, and for their gaps. */
+  get #search() {
+    const text = this.#filter.value.trim().toLowerCase();
+    return this.#earlier.checked && !this.#failed.checked ? `&${new URLSearchParams({ since: "1", grep: text })}` : "";
+  }
+
   /** Start again if the controls ask for another stream. Returns whether they do. */
   #select() {
     const name = this.replica || (this.#subject.kind === "service" ? this.#subject.name : "");
@@ -101,7 +121,7 @@ export class LogsTab {
     this.#failed.checked &&= name !== "";
     const path = name ? `workloads/${encodeURIComponent(name)}` : `stacks/${encodeURIComponent(this.#subject.name)}`;
     const mode = this.#failed.checked ? "failed" : "follow";
-    const request = name || this.#choice.offersAll ? `/v1/${path}/logs?${mode}=true` : "";
+    const request = name || this.#choice.offersAll ? `/v1/${path}/logs?${mode}=true${this.#search}` : "";
     if (request === this.#request) return false;
     this.#request = request;
     this.#restart();
@@ -112,6 +132,7 @@ export class LogsTab {
     const share = Math.floor(TAIL_LINES / (this.#failed.checked ? 1 : this.#replicaCount()));
     this.#tail = Math.max(TAIL_LINES_EACH.least, Math.min(TAIL_LINES_EACH.most, share));
     this.#lastEventId = "";
+    this.#releases = [];
     this.#hasStopped = false;
     this.#clearWarnings();
     patch(this.#status);
@@ -163,12 +184,28 @@ export class LogsTab {
   /** @param {StreamEvent} event */
   #onEvent({ type, id, data }) {
     this.#lastEventId = id || this.#lastEventId;
-    if (type === "lines") this.#list.add(/** @type {LogLine[]} */ (data));
+    if (type === "lines") this.#list.add(this.#withReleases(/** @type {LogLine[]} */ (data)));
+    if (type === "release") this.#addRelease(/** @type {{time: string, workload: string, image: string}} */ (data));
     if (type === "warning") this.#warn(/** @type {{replicas: string[], message: string}} */ (data));
     if (type === "sources") this.#list.setNotes({ empty: this.#emptyNote(/** @type {unknown[]} */ (data).length) });
     if (type !== "end") return;
     if (!this.#failed.checked) patch(this.#status, `The log has ended, because the ${this.#owner} was removed.`);
     this.#stop();
+  }
+
+  /** @param {{time: string, workload: string, image: string}} release */
+  #addRelease({ time, workload, image }) {
+    const text = `\x1b[1m— release of ${image} —`;
+    this.#releases.push({ time, replica: workload, node: "", stream: "stdout", text });
+  }
+
+  /** Put the mark of each release before its first line. @param {LogLine[]} lines */
+  #withReleases(lines) {
+    if (!this.#releases.length) return lines;
+    return lines.flatMap((line) => {
+      const due = this.#releases.filter(({ time }) => time <= line.time).length;
+      return [...this.#releases.splice(0, due), line];
+    });
   }
 
   get #owner() {
@@ -182,6 +219,7 @@ export class LogsTab {
 
   /** @param {number} containers */
   #emptyNote(containers) {
+    if (this.#search) return "No line was found.";
     if (!this.#failed.checked) return containers ? "No output yet." : "No container has started yet.";
     return containers ? "The container that failed last has no output." : "No failed container was found.";
   }

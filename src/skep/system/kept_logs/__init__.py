@@ -1,0 +1,7 @@
+"""The two programs that keep the logs of Swarm's containers on each host of an installation, and search them.
+
+The *keeper* (`keeper.py`) is a unit that `skep install` sets up. A server sends `search.py` to a host with each query.
+Both run on the host's own Python, from 3.8 on, without skep: `programs.py` joins each with `files.py` into one text.
+
+Read `files.py` first.
+"""
