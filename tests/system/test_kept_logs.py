@@ -328,6 +328,25 @@ def test_the_program_runs_without_skep_and_scans_once_more_at_its_stop(host: Doc
     assert (process.returncode, read(host)) == (0, ["the shutdown"])
 
 
+@pytest.mark.ci
+def test_a_container_that_cannot_be_linked_stops_no_compression(host: DockerFolder) -> None:
+    host.places.workloads.mkdir(parents=True)
+    (host.places.workloads / "shop_blocked").touch()
+    host.add("shop_blocked")
+    container = host.add()
+    container.write("a line")
+    command = [sys.executable, "-ISc", program_text("keeper"), str(host.settings)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            eventually(lambda: len(list(host.places.workloads.glob("*/*/0*.json"))), 1)
+            container.file.unlink()
+            eventually(lambda: [path.suffix for path in host.places.workloads.glob("*/*/0*")], [".gz"])
+        finally:
+            process.terminate()
+        assert process.communicate()[1].count("cannot keep all logs") == 1
+    assert read(host) == ["a line"]
+
+
 @pytest.mark.parametrize("module", ["keeper", "search"])
 def test_the_programs_fit_an_old_python(module: str) -> None:
     tree = ast.parse(program_text(module), feature_version=(3, 8))

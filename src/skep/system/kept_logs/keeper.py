@@ -18,7 +18,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -167,7 +167,9 @@ class Keeper:
             return
         try:
             newest = watched.log.file.stat()
-        except FileNotFoundError:
+        except FileNotFoundError:  # a user may have deleted it to make room
+            for inode in [inode for inode, link in watched.links.items() if link.stat().st_nlink == 1]:
+                self._shared.add(watched.links.pop(inode))
             return
         if newest.st_ino != watched.inode:
             self._link_new(watched)
@@ -335,7 +337,7 @@ class Keeper:
             self._delete(file, EXPIRED)
         for name in names_in(self._places.workloads):
             workload = self._places.workloads / name
-            is_empty = set(names_in(workload)) <= {"gaps.json", "gaps.json.new"}
+            is_empty = workload.is_dir() and set(names_in(workload)) <= {"gaps.json", "gaps.json.new"}
             if is_empty and all(gap[1] < oldest_ns for gap in read_json(workload / "gaps.json", [])):
                 shutil.rmtree(workload)
                 self._owned.pop(workload, None)
@@ -426,29 +428,38 @@ def _write_json(file: Path, content: object) -> None:
     _FLUSHES.submit(_sync, file)
 
 
+@contextmanager
+def _printing_errors(printed: set[str]) -> Iterator[None]:
+    """Let no error end the keeper. Each is printed once, unless very many differ."""
+    try:
+        yield
+    except (OSError, ValueError, LookupError) as error:
+        if str(error) not in printed:
+            print(f"cannot keep all logs: {error}", file=sys.stderr, flush=True)
+        if len(printed) >= RANGES_MAX:
+            printed.clear()
+        printed.add(str(error))
+
+
 def keep(places: Places) -> None:
-    """Run until SIGTERM, and scan once more then. An error is printed, and tried again."""
+    """Run until SIGTERM, and scan once more then. It compresses even after a failed scan, which frees a full disk."""
     stop = {signal.SIGTERM}
     signal.pthread_sigmask(signal.SIG_BLOCK, stop)
     os.umask(0o077)
     keeper = None
-    printed = ""
+    printed: set[str] = set()
     is_stopping = False
     while True:
-        next_s = time.monotonic() + SCAN_S
-        try:
+        with _printing_errors(printed):
             if places.containers.is_dir():  # Docker may not be installed yet, or its disk not mounted
                 keeper = keeper or Keeper(places)
                 keeper.scan()
-                next_s = time.monotonic() + keeper.pause_s
-            while keeper and not is_stopping and keeper.compress() and time.monotonic() < next_s:
-                pass
-        except (OSError, ValueError, LookupError) as error:
-            if str(error) != printed:
-                print(f"cannot keep all logs: {error}", file=sys.stderr, flush=True)
-            printed = str(error)
         if is_stopping:
             break
+        next_s = time.monotonic() + (keeper.pause_s if keeper else SCAN_S)
+        with _printing_errors(printed):
+            while keeper and keeper.compress() and time.monotonic() < next_s:
+                pass
         is_stopping = signal.sigtimedwait(stop, max(0.0, next_s - time.monotonic())) is not None
     if keeper:
         keeper.stop()
