@@ -47,6 +47,12 @@ def running(skep: ProxiedSkep) -> list[str]:
     return sorted(name.split(".")[0] for name in skep.engine.docker("ps", "--format={{.Names}}").split())
 
 
+def states(skep: ProxiedSkep, name: str) -> list[str]:
+    """The states of a service's tasks, sorted."""
+    lines = skep.engine.docker("service", "ps", name, "--format={{.CurrentState}}").splitlines()
+    return sorted(line.split()[0] for line in lines)
+
+
 def test_workers_return_and_no_migration_runs_twice(skep: ProxiedSkep, tmp_path: Path) -> None:
     docker = skep.engine.docker
     file = make_folder(tmp_path).folder.stacks_path / "shop/compose.yaml"
@@ -69,8 +75,10 @@ def test_workers_return_and_no_migration_runs_twice(skep: ProxiedSkep, tmp_path:
     docker("stop", docker("ps", "-qf", "name=shop_migrate"))
     eventually(lambda: docker("service", "ps", "shop_migrate", "--format={{.DesiredState}}"), "Shutdown")
     skep.engine.restart()
-    eventually(lambda: running(skep), ["shop_limited"])
-    eventually(lambda: docker("service", "ps", "shop_clean", "--format={{.CurrentState}}").split()[0], "Complete")
+    # Swarm spends the only attempt. An Engine that is still starting may reject it, and skep must then repair that too.
+    eventually(lambda: states(skep, "shop_limited") in (["Failed", "Running"], ["Failed", "Rejected"]), True)
+    eventually(lambda: states(skep, "shop_clean"), ["Complete"])
+    assert running(skep) == ["shop_limited"] * states(skep, "shop_limited").count("Running")
     skep.start()
     eventually(lambda: running(skep), ["shop_clean", "shop_limited"])
     skep.await_converged()
