@@ -54,7 +54,9 @@ PARTS = (
     ),
     Part("runs", "Runs and schedules", "planner/runs"),
     Part(
-        "data", "Pins, backups, restores and moves", "planner/backups contract/test_restic*.py contract/test_freezer.py"
+        "data",
+        "Pins, backups, restores and moves",
+        "planner/backups contract/test_restic*.py contract/test_freezer.py contract/test_container_files.py",
     ),
     Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts planner/logs notify"),

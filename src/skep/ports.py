@@ -52,6 +52,7 @@ from skep.model.maintenance import PortReply
 from skep.model.spec import Allocation
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
+from skep.model.unsaved import FillPart, Listing
 from skep.model.urls import UrlCheck, UrlReply
 
 Advance = Callable[[Phase], Awaitable[None]]
@@ -149,6 +150,34 @@ class DataVolumes(Protocol):
         """Remove a volume. Succeeds if it is missing. ConflictError while a container uses it."""
 
 
+class ContainerFileAccess(Protocol):
+    """The files of an engine's containers, running or ended. None of these calls needs an image from a registry."""
+
+    async def changes(self, container: str) -> Mapping[str, bool]:
+        """The paths that differ from its image, each with whether it is new. Volumes and deletions are left out."""
+
+    async def listing(self, container: str, path: str, skipped: Collection[str] = ()) -> Listing:
+        """The files at or below a path, apart from the `skipped` paths. Only the start of a large folder is read.
+
+        It is empty if the path does not exist. Raises RejectedError if the engine cannot open the container's files.
+        """
+
+    async def is_empty(self, volume: str) -> bool:
+        """Whether a volume has no entry, or does not exist."""
+
+    async def fill(
+        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple["Engine", FillPart]], *, is_repeat: bool
+    ) -> None:
+        """Copy the parts from their engines into a volume, which is created if it is missing.
+
+        A later part adds only missing files. The volume's root gets the owner of the first part. With `is_repeat`, the
+        volume is `discard`ed first. The files may not be on the disk yet when this returns.
+        """
+
+    async def discard(self, volume: str) -> None:
+        """Remove the volume of an unfinished `fill`."""
+
+
 class Engine(Protocol):
     """One Docker Engine, or a Swarm through one of its managers. Bodies are those of the Engine API."""
 
@@ -157,6 +186,9 @@ class Engine(Protocol):
 
     @property
     def data_volumes(self) -> DataVolumes: ...
+
+    @property
+    def container_files(self) -> ContainerFileAccess: ...
 
     async def info(self) -> EngineInfo: ...
     async def started_s(self) -> float:
@@ -280,8 +312,8 @@ class Engine(Protocol):
     async def put_files(self, container: str, folder: str, tar: AsyncIterator[bytes]) -> None:
         """Unpack a tar stream into a folder of a container, which need not run."""
 
-    def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
-        """The content of a container's folder, as a tar stream."""
+    def get_files(self, container: str, path: str) -> AsyncGenerator[bytes, None]:
+        """A tar stream of a container's file or folder. `FOLDER/.` gives the folder's content, as `./NAME`."""
 
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str: ...
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> None: ...

@@ -165,7 +165,7 @@ async def test_a_person_is_forwarded_and_changes_no_identity(a: Server, b: Serve
     release.set()
     await b.ask("POST", SCALE, {"count": 7})
     await b.ask("POST", SCALE, json={"count": 7}, headers=person_headers("Zoë"))
-    assert calls[1] == (ANY, 7, Caller(a.front.asked_by[0], person="Zoë"), [])
+    assert calls[1] == (ANY, 7, Caller(a.front.asked_by[0], person="Zoë"))
 
 
 async def test_the_body_limit_applies_before_forwarding(a: Server, b: Server) -> None:

@@ -49,7 +49,7 @@ def test_probes_and_clients_of_2015_may_add_their_own(shared: Running, path: str
 @pytest.mark.parametrize(
     ("method", "path", "known"),
     [
-        ("DELETE", "/v1/workloads/web", "cascade, dissolve, if_generation, orphan, why"),
+        ("DELETE", "/v1/workloads/web", "accept_loss, cascade, dissolve, if_generation, orphan, why"),
         ("POST", "/v1/workloads/web/free", "why"),
         ("GET", "/v1/events", "key, since, wait_s"),
         ("GET", "/v1/events/stream", "key, since"),

@@ -99,7 +99,7 @@ def test_another_version_gets_one_warning(shell: Shell, monkeypatch: pytest.Monk
 
 def test_a_field_that_another_version_lacks_is_no_internal_error(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("skep.cli.client.Client._exchange", lambda *_: Response(200, {}, b"{}"))
-    result = shell.skep("workload", "ls")
+    result = shell.skep("workload", "describe", "web")
     assert result.code == 1
     assert "the response lacks the field" in result.err
     assert "the server has 0.8.0 or older" in result.err

@@ -138,12 +138,12 @@ async def an_image_passes_through_the_volume_of_a_container_that_never_ran(bed: 
     mounts = [{"Type": "volume", "Source": scratch, "Target": "/scratch"}]
     await bed.worker.create_container(scratch, body("n", HostConfig={"Mounts": mounts}))
     await bed.worker.put_files(scratch, "/scratch", bed.manager.save_images([build]))
-    await bed.worker.load_images(bed.worker.get_files(scratch, "/scratch"))
+    await bed.worker.load_images(bed.worker.get_files(scratch, "/scratch/."))
     assert (await bed.worker.image_ids())[build] == id
     await bed.worker.remove_container(scratch)
     await bed.worker.remove_volume(scratch)
     with pytest.raises(NotFoundError):
-        await anext(bed.worker.get_files(scratch, "/scratch"))
+        await anext(bed.worker.get_files(scratch, "/scratch/."))
 
 
 async def a_load_whose_source_breaks_off_leaves_no_image(bed: Bed) -> None:

@@ -114,7 +114,8 @@ def files(*packages: str) -> Path:
 def install(tree: Path, packages: str, script: str) -> None:
     """Install a server with the same users and other packages into a new folder, and run a shell script in it."""
     options = ("--variant=minbase", f"--include=openssh-server,sudo,{packages}", *_DPKG_OPTIONS, _CONFIGURE_HOOK)
-    _mmdebstrap(*options, RELEASE, str(tree), CONFIGURE=_CONFIGURE + script)
+    for_java = '--essential-hook=mkdir -p "$1/usr/share/man/man1"'
+    _mmdebstrap(*options, for_java, RELEASE, str(tree), CONFIGURE=_CONFIGURE + script)
 
 
 def _build(folder: Path) -> None:

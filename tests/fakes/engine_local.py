@@ -7,7 +7,6 @@ from functools import partial
 from hashlib import sha256
 from itertools import count
 
-from skep.controller.node_facts.mounts import NODE_LABEL
 from skep.model.cleaning import HeldImage
 from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
@@ -15,6 +14,8 @@ from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.layers import Blob
 from skep.model.logs import LogLine, LogOptions
 from skep.model.restic import HELPER_IMAGE, HELPER_LABEL
+from skep.planner.doctor.mounts import MOUNTS_SCRIPT
+from tests.fakes.container_files import FakeContainerFiles, TaskContainer
 from tests.fakes.data_volumes import FakeDataVolumes
 from tests.fakes.engine_calls import Calls, carries
 from tests.fakes.host import FakeContainer, Host, Ports
@@ -39,6 +40,13 @@ class LocalCalls(Calls):
     def data_volumes(self) -> FakeDataVolumes:
         return FakeDataVolumes(self._net, self._endpoint)
 
+    @property
+    def container_files(self) -> FakeContainerFiles:
+        return FakeContainerFiles(self._net, self._endpoint)
+
+    def _of_task(self, host: Host, container: str) -> TaskContainer | None:
+        return self._kernel.probes.files.find(host, container) if self._kernel.probes else None
+
     async def started_s(self) -> float:
         return (await self._reach()).started_s
 
@@ -46,18 +54,13 @@ class LocalCalls(Calls):
         host = await self._reach()
         if self._kernel.happens(self._kernel.faults.silent):
             raise UnavailableError(f"{self._endpoint}: connection reset")
-        if NODE_LABEL in labels and self._kernel.probes:  # no other listing needs the containers of tasks
-            return [
-                Container(
-                    id, id, "", "running", labels, 0.0, volumes=tuple(VolumeUse(m.volume, m.path) for m in mounts)
-                )
-                for id, mounts in self._kernel.probes.anonymous_mounts(host).items()
-            ]
         return [container.shown for container in host.containers.values() if carries(container.shown.labels, labels)]
 
     async def container(self, container: str) -> Container | None:
         host = await self._reach()
         found = next((c for c in host.containers.values() if container in (c.shown.id, c.shown.name)), None)
+        if of_task := self._of_task(host, container):
+            return self._kernel.probes.files.shown(of_task)
         if found is None and host.swarm:
             return host.swarm.services.checked_container(container)
         if found is None or found.shown.exit_code is None:
@@ -76,6 +79,10 @@ class LocalCalls(Calls):
         await self._act("rename container", lambda host: self._rename(host, container, name))
 
     def _rename(self, host: Host, container: str, name: str) -> None:
+        if of_task := self._of_task(host, container):
+            assert not of_task.runs, "Swarm could not stop it any more"
+            of_task.name = name
+            return
         if any(other.shown.name == name and other.shown.id != container for other in host.containers.values()):
             raise ConflictError(f'Conflict. The container name "/{name}" is already in use')
         found = _found(host, container)
@@ -139,6 +146,8 @@ class LocalCalls(Calls):
         found.run(_bound(host, found.body))
         self._tell(host, found, "start")
         host.started(found)
+        if self._kernel.probes and MOUNTS_SCRIPT in list_at(found.body, "Entrypoint"):
+            self._kernel.probes.search(found.shown.id, host, found.body["Cmd"])
         if self._kernel.restic and HELPER_LABEL in found.shown.labels:
             self._kernel.restic.start(
                 found.shown.id, host, found.body, partial(_process, host, found), partial(self._exit, host, found)
@@ -174,6 +183,9 @@ class LocalCalls(Calls):
         await self._act("remove container", lambda host: self._remove(host, container, keep_volumes))
 
     def _remove(self, host: Host, container: str, keep_volumes: bool = False) -> None:
+        if of_task := self._of_task(host, container):
+            of_task.is_removed = True
+            return
         try:
             found = _found(host, container)
         except NotFoundError:
@@ -196,9 +208,9 @@ class LocalCalls(Calls):
 
         await self._act("copy files", unpack)
 
-    async def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
+    async def get_files(self, container: str, path: str) -> AsyncIterator[bytes]:
         host = await self._reach()
-        for line in self._kernel.restic.content(host, _volume_at(host, container, folder)).rows:
+        for line in self._kernel.restic.content(host, _volume_at(host, container, path.removesuffix("/."))).rows:
             yield line.encode()
 
     async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:

@@ -3,8 +3,7 @@
 It reads the arguments that skep sends, and prints what the scripts print. Tests set the faults by the host's name.
 """
 
-import hashlib
-import json
+import posixpath
 from base64 import b64encode
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -19,11 +18,12 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from skep.model.disks import DiskUse
-from skep.model.doctor import AnonymousMount
-from skep.model.images import unaliased
 from skep.model.logs import SECOND_NS, LogLine
+from skep.model.unsaved import Listing
 from skep.planner.doctor.mounts import MOUNTS_SCRIPT
-from skep.planner.doctor.requests import DISK_SCRIPT, LIFE_S, NETWORK_SCRIPT, NODE_SCRIPT
+from skep.planner.doctor.requests import DISK_SCRIPT, FLUSH_SCRIPT, LIFE_S, NETWORK_SCRIPT, NODE_SCRIPT
+from skep.planner.unsaved import engine_search
+from tests.fakes.container_files import TaskFiles
 from tests.fakes.kernel import Kernel
 
 if TYPE_CHECKING:
@@ -68,9 +68,7 @@ def certificate(from_s: float, until_s: float) -> str:
 class FakeProbes:
     """`pairs` has the node IDs of each probe and peer that were ever tried.
 
-    `image_volumes` has the paths of each image's `VOLUME`s, and whether its containers have written there.
-    `image_databases` has the SQLite files that each image's containers write in their layers, beside the code.
-    `copies` has the volume into which a user has rescued them, by container ID.
+    `files` are those of the tasks' containers.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -78,9 +76,9 @@ class FakeProbes:
         self.hosts: defaultdict[str, Condition] = defaultdict(Condition)
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.pairs: set[tuple[str, str]] = set()
-        self.image_volumes: dict[str, dict[str, bool]] = {}
-        self.image_databases: dict[str, list[str]] = {}
-        self.copies: dict[str, str] = {}
+        self.files = TaskFiles(kernel)
+        self.image_volumes = self.files.image_volumes
+        self.image_databases = self.files.image_databases
         self._running: dict[tuple[str, str], Callable[[], bool]] = {}
 
     def start(
@@ -100,7 +98,9 @@ class FakeProbes:
         elif script == NETWORK_SCRIPT:
             seconds = iter([_network(node.host, own)])
         elif script == MOUNTS_SCRIPT:
-            seconds = iter([[*self._mounts(node.host, container["Args"]), "end"]])
+            seconds = iter([[*self._mounts(node.host, container["Args"])]])
+        elif script == FLUSH_SCRIPT:
+            seconds = iter([["flushed"]])
         elif script == NODE_SCRIPT:
             seconds = chain([self._report(node.host, own, container["Args"])], repeat(["tick"], LIFE_S))
         else:
@@ -119,44 +119,32 @@ class FakeProbes:
 
         tick()
 
-    def anonymous_mounts(self, host: "Host") -> dict[str, list[AnonymousMount]]:
-        """By the ID of each task's container on the host. Only a mount at the very path replaces a `VOLUME`."""
-        found = {}
-        for service in host.swarm.services.listed() if host.swarm else ():
-            for task in host.swarm.services.named(service.name).tasks if host.swarm else ():
-                if task.container_id and task.node_id == host.node_id:
-                    mounted = {
-                        mount["Target"] for mount in json.loads(task.made_of)["ContainerSpec"].get("Mounts") or ()
-                    }
-                    found[task.container_id] = [
-                        AnonymousMount(hashlib.sha256(f"{task.id}{path}".encode()).hexdigest(), path, is_written)
-                        for path, is_written in self.image_volumes.get(
-                            unaliased(task.image).partition("@")[0], {}
-                        ).items()
-                        if path not in mounted
-                    ]
-        return found
+    def search(self, id: str, host: "Host", containers: list[str]) -> None:
+        """Run the search script in a plain container. A host that rejects probes prints nothing."""
+        lines = () if self.hosts[host.name].error else self._mounts(host, containers)
+        self.logs[id] = host, [LogLine(0, False, text) for text in lines]
 
     def _mounts(self, host: "Host", containers: list[str]) -> Iterator[str]:
-        for id, mounts in self.anonymous_mounts(host).items():
-            if id in containers:
-                yield f"container {id}"
-                for mount in mounts:
-                    yield f'mount {id} {mount.volume} {"written" if mount.is_written else "unused"} "{mount.path}"'
-                yield from (f"database {id} layer - {path[1:]}" for path in self._databases(host, id))
-                yield from ([f"copy {id} {self.copies[id]} current"] if id in self.copies else ())
-                yield f"layer {id}"
-
-    def _databases(self, host: "Host", id: str) -> list[str]:
-        """A container with a mount at /database keeps its databases there."""
-        services = host.swarm.services if host.swarm else None
-        tasks = (
-            (task for service in services.listed() for task in services.named(service.name).tasks) if services else ()
-        )
-        task = next(task for task in tasks if task.container_id == id)
-        mounts = json.loads(task.made_of)["ContainerSpec"].get("Mounts") or ()
-        is_moved = any(mount["Target"] == "/database" for mount in mounts)
-        return [] if is_moved else self.image_databases.get(unaliased(task.image).partition("@")[0], [])
+        files = self.files
+        for id in containers:
+            container = files.containers.get(id)
+            if container is None or container.host is not host or not container.runs:
+                continue
+            shown = files.shown(container)
+            places = {mount.path: mount.volume for mount in engine_search.anonymous_mounts(shown)}
+            volumes = {path: Listing(tuple(files.listed(container, path))) for path in places}
+            layer = [*files.listed(container, "/", places)]
+            found = engine_search.container_files(shown, files.changes(container), layer, (), volumes)
+            for mount in found.mounts:
+                yield f'mount {id} {mount.volume} {"written" if mount.is_written else "unused"} "{mount.path}"'
+            places["/"] = "layer"
+            for file in found.databases:
+                depth = file.own_folder.removeprefix(file.root.rstrip("/")).count("/") if file.own_folder else "-"
+                yield f"database {id} {places[file.root]} {depth} {posixpath.relpath(file.path, file.root)}"
+            for folder in found.uploads:
+                yield f"uploads {id} {places[folder.root]} .{folder.path.removeprefix(folder.root.rstrip('/'))}"
+            yield f"layer {id}"
+        yield "end"
 
     def _report(self, host: "Host", own: Condition, volumes: list[str]) -> list[str]:
         today_s = self._kernel.clock.wall_s() // DAY_S * DAY_S

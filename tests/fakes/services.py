@@ -443,7 +443,7 @@ class Orchestrator:
             return
         now_s, wall_s = self._kernel.now_s(), self._kernel.clock.wall_s()
         task.state, task.message, task.started_s, task.since_s = "running", "started", now_s, wall_s
-        task.container_id = self._kernel.identity(64)
+        self._give_container(service, task, node, is_skeps=bool(restic or probes))
         for mount in container.get("Mounts") or []:
             if mount.get("Type") == "volume" and (name := mount.get("Source")):
                 labels = (mount.get("VolumeOptions") or {}).get("Labels")
@@ -528,7 +528,7 @@ class Orchestrator:
         """A container of a task was killed by hand."""
         for service in self._services.values():
             for task in service.tasks:
-                if task.container_id == container_id:
+                if task.container_id == container_id and not task.over:
                     self._fail(service, task, "failed", "task: non-zero exit (137)")
 
     def _fail(self, service: SimService, task: SimTask, state: str, error: str) -> None:
@@ -591,8 +591,14 @@ class Orchestrator:
         service.version += 1
         self._kernel.changed(f"service {service.name} {service.update_message}", by_us=False)
 
+    def _give_container(self, service: SimService, task: SimTask, node: "SimNode", *, is_skeps: bool) -> None:
+        task.container_id = self._kernel.identity(64)
+        if self._kernel.probes and not is_skeps:
+            self._kernel.probes.files.start(node.host, service, task)
+
     def _end_container(self, task: SimTask) -> None:
-        task.container_id = ""
+        if not (self._kernel.probes and self._kernel.probes.files.matters(task.container_id)):
+            task.container_id = ""
 
 
 def _unhealthy_after_s(container: dict[str, Any]) -> float:

@@ -37,9 +37,6 @@ from skep.planner.sets import app_requests, recipes
 from skep.planner.sets.downloads import with_load
 from skep.planner.urls import connections as proxy_connections
 from skep.planner.volumes.database_logins import ACCOUNTS
-from skep.planner.volumes.live_containers import LiveContainer
-from skep.planner.volumes.rescues import rescue_steps
-from skep.planner.volumes.unsaved_databases import DatabaseFolder
 from skep.plugins.docker import containers
 from skep.plugins.flavors import swarm_script, zookeeper
 from skep.plugins.ssh import scripts as instance_ssh
@@ -48,7 +45,6 @@ from skep.source import git_program
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh import connections, host_control
 from skep.system.ssh.freezer import SshFreezer
-from tests.planner.backups.swarms import NODE, service
 from tests.shell.findings import Script
 
 ADDRESS = "192.0.2.1"
@@ -59,16 +55,7 @@ WORDS = "two words"
 async def all_scripts(folder: Path) -> list[Script]:
     """Each script once. `folder` is for scratch files."""
     found = [*_constants(), *_nested(), *_inits(), *_recipes(), *await _installation(folder), *await _maintenance()]
-    return list(dict.fromkeys([*found, *_rescues()]))
-
-
-def _rescues() -> Iterator[Script]:
-    """The commands that users paste, for a database in a layer and for one in an anonymous volume."""
-    container = LiveContainer("c" * 64, service("web"), NODE)
-    for anonymous in ("", f"/{WORDS}"):
-        folder = DatabaseFolder(f"/{WORDS}", (f"/{WORDS}/a.db",), anonymous, not anonymous, "data", "/database")
-        for command in re.findall(r"`(docker [^`]+)`", rescue_steps(container, [folder])):
-            yield from _command("rescue", command)
+    return list(dict.fromkeys(found))
 
 
 def _constants() -> list[Script]:
@@ -76,6 +63,7 @@ def _constants() -> list[Script]:
         Script("agent", passphrases._KEEPER),
         Script("build-watch", build_watch._SCRIPT),
         Script("doctor", doctor.DISK_SCRIPT),
+        Script("doctor", doctor.FLUSH_SCRIPT),
         Script("doctor", doctor.NETWORK_SCRIPT),
         Script("doctor", doctor.NODE_SCRIPT),
         Script("doctor", doctor.PROBE_SCRIPT),

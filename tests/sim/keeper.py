@@ -1,13 +1,13 @@
 """A controller in trouble, and people who go on asking: what every seeded run of the whole controller has in common."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, MutableMapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, MutableMapping, Sequence
 from random import Random
 from typing import Any, TypeVar
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
-from skep.model.views import Caller
+from skep.model.views import ApplyOptions, Caller
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX
@@ -214,9 +214,10 @@ class Keeper:
         for document in documents:
             self._asked(document)
         files = [SourceFile("sim", texts(documents))]
+        options = ApplyOptions(accepted_losses=_names(documents))
         while True:
             try:
-                await self._ask(lambda core: core.commands.apply(files, Caller("sim")))
+                await self._ask(lambda core: core.commands.apply(files, Caller("sim"), options))
             except RefusedError as error:
                 assert "being deleted" in str(error), error
                 await self._sleep(5.0)
@@ -226,7 +227,7 @@ class Keeper:
 
     async def _remove(self, *documents: Document) -> None:
         files = [SourceFile("sim", texts(documents))]
-        await self._ask(lambda core: core.commands.delete_files(files, Caller("sim"), cascade=True))
+        await self._ask(lambda core: _delete(core, files))
         self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. deleted {files[0].text}")
 
     async def _ask(self, request: Callable[[ControlPlane], Awaitable[T]]) -> T:
@@ -273,3 +274,13 @@ class Keeper:
             await do()
 
         self._later.append(asyncio.create_task(later(), name="later"))
+
+
+def _names(documents: Sequence[Document]) -> tuple[str, ...]:
+    """The workloads have no data, so the user goes on when a node does not respond to the search for it."""
+    return tuple(str(document.get("Name")) for document in documents)
+
+
+async def _delete(core: ControlPlane, files: Sequence[SourceFile]) -> None:
+    names = tuple(document.key.name for document in await core.catalog.list())
+    await core.commands.delete_files(files, Caller("sim", accepted_losses=names), cascade=True)

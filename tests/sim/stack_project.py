@@ -1,7 +1,7 @@
 """A stack file with a config and a secret on a simulated Swarm. Every deploy is checked against its plan."""
 
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -80,10 +80,12 @@ class Project:
         [used] = self.swarm.services.named(service).spec["TaskTemplate"]["ContainerSpec"][f"{kind}s"]
         return used[f"{kind}Name"], used["File"]["Name"], self.swarm.objects.contents[used[f"{kind}ID"]]
 
-    async def send(self, *, adopt: bool = False, losses: tuple[str, ...] = (), **options: Any) -> StackPlanView:
+    async def send(
+        self, *, adopt: bool = False, losses: tuple[str, ...] = (), fills: Mapping[str, str] = {}, **options: Any
+    ) -> StackPlanView:
         """Plan and apply, and require that both report the same."""
         files, objects = request(self.spec(**options)), dict(self.swarm.objects.all)
-        flags = ApplyOptions(adopt=adopt, accepted_losses=losses)
+        flags = ApplyOptions(adopt=adopt, accepted_losses=losses, fills=fills)
         [plan] = await self.core.dry_runs.plan(files, flags)
         assert self.swarm.objects.all == objects
         [done] = await self.core.commands.apply(files, Caller("ann"), flags)

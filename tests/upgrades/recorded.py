@@ -15,6 +15,7 @@ from typing import Any
 
 from aiohttp import web
 
+from skep.controller.unsaved import search
 from tests.e2e.machine import ask
 
 RELEASES = Path(__file__).parents[1] / "data/releases"
@@ -108,6 +109,10 @@ class Recorded:
                 return _error(500, _OUTDATED) if is_same else _error(400, "only updates to Labels are allowed")
             case "POST", ["containers", "create"] if request.query.get("name", "").endswith(_READER):
                 return web.json_response({"Id": request.query["name"]})
+            case "POST", ["containers", "create"] if request.query.get("name") == search.CONTAINER:
+                return _error(404, "no such image")  # the search for data changes nothing, and goes on with the next
+            case "GET", ["containers", _, "changes"]:
+                return web.json_response([])
             case "GET", ["containers", name, "archive"] if name.endswith(_READER):
                 file = name.removesuffix(_READER) + request.query["path"].removeprefix("/volume")
                 return (

@@ -45,6 +45,7 @@ from skep.model.spec import Key, Kind
 from skep.model.stack_records import StackRecords
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
 from skep.model.transfers import StoredTransfers
+from skep.model.unsaved import UnsavedRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.model.urls import UrlRecord
 from skep.model.volumes import Pin
@@ -92,6 +93,7 @@ KINDS: Mapping[str, type | None] = {
     documents.SOURCES_PATH: SourceRecord,
     documents.MAINTENANCE_PATH: Maintenance,
     documents.DATA_DRAINS_PATH: DataDrain,
+    documents.UNSAVED_PATH: UnsavedRecord,
     documents.OUTBOXES_PATH: Outbox,
     documents.HELPER_IMAGES_PATH: documents.HelperDigest,
     documents.SERVERS_PATH: documents.ServerSettings,

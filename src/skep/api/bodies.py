@@ -77,6 +77,21 @@ AcceptLoss = Annotated[
 ]
 
 
+AcceptLossQuery = Annotated[
+    tuple[Annotated[str, Field(max_length=FILE_NAME_MAX)], ...],
+    Query(max_length=_LISTED_MAX, description="Like `acceptLoss` in a body. It may be repeated."),
+]
+
+FillChoices = Annotated[
+    dict[Annotated[str, Field(max_length=FILE_NAME_MAX)], Annotated[str, Field(pattern="^(none|[0-9a-f]{6,64})$")]],
+    Field(
+        default_factory=dict,
+        max_length=_LISTED_MAX,
+        description="By new volume, the ID of the container whose database it gets, or `none` for an empty volume.",
+    ),
+]
+
+
 class VolumeUseBody(Body):
     """A mount that keeps data. mount: like `db:/var/lib/mysql`. path: the `./path` that the volume stands for."""
 
@@ -138,13 +153,14 @@ class ApplyBody(Body):
     no_backup: bool = False
     sender: SenderBody | None = None
     accept_loss: AcceptLoss
+    fill: FillChoices
 
 
 class PlanBody(Body):
     """Files to preview. adopt, resolve, kind, registryAuth and noBackup work as in apply. cachedImages: for stacks,
     reuse the registry responses of the last five minutes' plans. newRepositories: backup policies may name these,
-    although the server's settings lack them so far. deployFollows: respond before the search for databases outside
-    volumes has ended. The deploy then waits for it, and may be blocked."""
+    although the server's settings lack them so far. deployFollows: do not search the containers for data outside
+    volumes. The deploy does, and may be blocked."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -156,6 +172,7 @@ class PlanBody(Body):
     sender: SenderBody | None = None
     new_repositories: list[Annotated[str, Field(max_length=FILE_NAME_MAX)]] = Field([], max_length=FILES_MAX)
     accept_loss: AcceptLoss
+    fill: FillChoices
     deploy_follows: bool = False
 
 
@@ -174,6 +191,7 @@ class DeleteBody(Body):
     cascade: bool = False
     dissolve: bool = False
     orphan: bool = False
+    accept_loss: AcceptLoss
     why: Why = ""
     if_generation: IfGeneration = None
 
@@ -209,6 +227,7 @@ class RollbackBody(Body):
     """
 
     to: Annotated[int, Field(ge=1), BeforeValidator(_integral_to_int)] | None = None
+    accept_loss: AcceptLoss
     why: Why = ""
     if_generation: IfGeneration = None
 
@@ -234,6 +253,7 @@ class DrainBody(ActivateBody):
     """
 
     force: bool = False
+    accept_loss: AcceptLoss
     move_data: bool = False
     repository: str = ""
 

@@ -1,7 +1,7 @@
 """Helpers for routes: the client's identity and role, and waits that end when the server stops."""
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterable
 from typing import Any, TypeVar
 
 from fastapi import Request
@@ -18,9 +18,9 @@ def who(request: Request) -> str:
     return peer
 
 
-def caller(request: Request, why: str = "", if_generation: int | None = None) -> Caller:
+def caller(request: Request, why: str = "", if_generation: int | None = None, losses: Iterable[str] = ()) -> Caller:
     """The sender of a command."""
-    return Caller(who(request), why, if_generation, person_in(request.headers.get(PERSON_HEADER, "")))
+    return Caller(who(request), why, if_generation, person_in(request.headers.get(PERSON_HEADER, "")), tuple(losses))
 
 
 def may_change(request: Request) -> bool:

@@ -1,7 +1,7 @@
 """Builds the paths, bodies and headers of requests to the API."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from urllib.parse import quote
 
 from skep.cli.errors import CommandError
@@ -35,6 +35,11 @@ def with_query(path: str, why: str, *others: str) -> str:
     """Append `others` and `--why` to the path as a query string."""
     query = "&".join(part for part in (*others, f"why={quoted(why)}" if why else "") if part)
     return f"{path}?{query}" if query else path
+
+
+def loss_query(losses: Iterable[str]) -> str:
+    """The part of a query string for `--accept-loss`."""
+    return "&".join(f"accept_loss={quoted(name)}" for name in losses)
 
 
 def path_of(kind: str, name: str) -> str:

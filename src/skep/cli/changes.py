@@ -194,6 +194,12 @@ def _change_word(change: ChangeView | PlanView) -> str:
     return "adopted" if is_adopted else change["change"]
 
 
+def report_dry_run(plans: Sequence[PlanView], form: str, *nothing: str) -> None:
+    """Like `report_plans`, but raise CommandError if the command would be blocked."""
+    report_plans(plans, form, *nothing)
+    refuse_blocks(plans)
+
+
 def refuse_blocks(plans: Sequence[PlanView]) -> None:
     """Raise CommandError if the server would refuse one of the plans of a dry run."""
     if blocked := [plan["key"] for plan in plans if _is_blocked(plan)]:
@@ -201,5 +207,5 @@ def refuse_blocks(plans: Sequence[PlanView]) -> None:
 
 
 def _is_blocked(plan: PlanView) -> bool:
-    remarks = [*plan["remarks"], *(plan["stack"]["remarks"] if plan["stack"] else ())]
+    remarks = plan["remarks"] + (plan["stack"]["remarks"] if plan["stack"] else [])
     return any(remark["severity"] == "blocked" for remark in remarks)

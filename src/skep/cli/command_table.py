@@ -10,6 +10,7 @@ from skep.cli.values import (
     count,
     days,
     duration,
+    fill_choice,
     given_name,
     node_name,
     port_pair,
@@ -245,6 +246,14 @@ NO_BACKUP = switch("no_backup", "--no-backup", help="Deploy without the backup t
 ACCEPT_LOSS = option(
     "losses", "--accept-loss", metavar="NAME", many=True, help="Go on although this volume or service loses data."
 )
+FILL = option(
+    "fills",
+    "--fill",
+    metavar="VOLUME=CONTAINER",
+    convert=fill_choice,
+    many=True,
+    help="Give a new volume this container's database. With `none`, it starts empty.",
+)
 DEPLOY = (
     switch(
         "with_registry_auth",
@@ -254,6 +263,7 @@ DEPLOY = (
     switch("adopt", "--adopt", help="Take over a stack that is already running."),
     NO_BACKUP,
     ACCEPT_LOSS,
+    FILL,
     DRY_RUN,
     NO_PROGRESS,
     DETACH,
@@ -293,9 +303,9 @@ def _resource_commands(kind: str, metavar: str, removal: str) -> tuple[Command, 
         ("history", "history", (name, OUTPUT)),
         ("pause", "pause", (name, DRY_RUN, WHY, OUTPUT)),
         ("resume", "resume", (name, DRY_RUN, WHY, *WAITS, OUTPUT)),
-        ("rollback", "rollback", (name, TO, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("rollback", "rollback", (name, TO, *losses, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
         ("free", "free", (name, WHY, *WAITS, OUTPUT)),
-        (removal, "delete", (name, CASCADE, *dissolve, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        (removal, "delete", (name, CASCADE, *dissolve, ACCEPT_LOSS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
     return tuple(
         Command(f"{kind} {verb}", f"objects:{function}", parameters, fixed={"kind": kind})
@@ -304,9 +314,11 @@ def _resource_commands(kind: str, metavar: str, removal: str) -> tuple[Command, 
 
 
 def _lifecycle_commands(kind: str, *arguments: click.Parameter) -> tuple[Command, ...]:
-    parameters = (*arguments, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
+    options = (DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)
+    losses = {"restart": [ACCEPT_LOSS], "stop": [ACCEPT_LOSS], "start": []}
     return tuple(
-        Command(f"{kind} {verb}", f"lifecycle:{verb}_{kind}", parameters) for verb in ("restart", "stop", "start")
+        Command(f"{kind} {verb}", f"lifecycle:{verb}_{kind}", (*arguments, *own, *options))
+        for verb, own in losses.items()
     )
 
 
@@ -336,14 +348,14 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack logs", "stacks:logs", [STACK, SERVICES, PREVIOUS, *LOG_OPTIONS]),
         Command("stack inspect", "objects:inspect", [STACK, OUTPUT_SPEC], fixed=fixed),
         Command("stack history", "stacks:history", [STACK, all_changes, OUTPUT]),
-        Command("stack rollback", "stacks:rollback", [STACK, to, DRY_RUN, NO_PROGRESS, *changes]),
+        Command("stack rollback", "stacks:rollback", [STACK, to, ACCEPT_LOSS, DRY_RUN, NO_PROGRESS, *changes]),
         *_lifecycle_commands("stack", STACK, SERVICES),
         *_stack_transfer_commands(),
         Command("stack retry", "objects:retry", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack pause", "objects:pause", [STACK, DRY_RUN, WHY, OUTPUT], fixed=fixed),
         Command("stack resume", "objects:resume", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack free", "objects:free", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
-        Command("stack rm", "stacks:rm", [stacks, DRY_RUN, DETACH, *changes]),
+        Command("stack rm", "stacks:rm", [stacks, ACCEPT_LOSS, DRY_RUN, DETACH, *changes]),
     )
 
 
@@ -499,7 +511,7 @@ def _maintain_command() -> Command:
         switch("detach", "-d", "--detach", help="Exit without following the round."),
         switch("wait", "--wait", help="Follow the round to its end, without a time limit (the default)."),
     )
-    return Command("maintain", "maintain:maintain", [*parameters, DRY_RUN, WHY_FOR_EVENT, OUTPUT])
+    return Command("maintain", "maintain:maintain", [*parameters, ACCEPT_LOSS, DRY_RUN, WHY_FOR_EVENT, OUTPUT])
 
 
 def _run_commands() -> tuple[Command, ...]:
@@ -556,6 +568,7 @@ FOLDER_DEPLOYS = (
     switch("rollback_on_failure", "--rollback-on-failure", help="Roll any failed stack back, even with data."),
     NO_BACKUP,
     ACCEPT_LOSS,
+    FILL,
     switch("verbose", "--verbose", help="Print the full plan, progress and build log on a terminal."),
 )
 FULL_REPORT = switch("verbose", "--verbose", help="Print the full report on a terminal.")
@@ -744,7 +757,20 @@ COMMANDS = (
     Command(
         "apply",
         "apply:apply",
-        [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, ACCEPT_LOSS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
+        [
+            FILES,
+            ADOPT,
+            RESOLVE,
+            STACK_FLAG,
+            *STACK_OPTIONS,
+            ACCEPT_LOSS,
+            FILL,
+            DRY_RUN,
+            IF_GENERATION,
+            WHY,
+            *WAITS,
+            OUTPUT,
+        ],
     ),
     Command(
         "plan", "apply:plan", [FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT], failure_code=PLAN_FAILED
@@ -752,7 +778,7 @@ COMMANDS = (
     Command(
         "delete",
         "apply:delete",
-        [FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
+        [FILES, STACK_FLAG, CASCADE, ORPHAN, DISSOLVE, ACCEPT_LOSS, DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     Command(
         "status",
@@ -820,7 +846,7 @@ COMMANDS = (
     Command(
         "workload submit",
         "apply:submit",
-        [*SUBMIT, DRY_RUN, ADOPT, RESOLVE, ACCEPT_LOSS, IF_GENERATION, WHY, *WAITS, OUTPUT],
+        [*SUBMIT, DRY_RUN, ADOPT, RESOLVE, ACCEPT_LOSS, FILL, IF_GENERATION, WHY, *WAITS, OUTPUT],
     ),
     *_resource_commands("workload", "NAME", "rm"),
     *_lifecycle_commands("workload", argument("name", metavar="NAME", completes="workload")),
@@ -828,7 +854,7 @@ COMMANDS = (
     *_stack_commands(),
     *_source_commands(),
     Command("node ls", "nodes:ls", [NODE_CLUSTER, OUTPUT_WIDE]),
-    Command("drain", "nodes:drain", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT]),
+    Command("drain", "nodes:drain", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, ACCEPT_LOSS, OUTPUT]),
     Command("activate", "nodes:activate", [NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT]),
     _maintain_command(),
     *_volume_commands(),

@@ -423,8 +423,8 @@ class DrainEffectView(TypedDict):
 
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
-    `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service writes a named
-    volume, and would lose the files in an anonymous one."""
+    `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service would lose data
+    outside its volumes, and `acceptLoss` lacks its name. `force` does not accept that."""
 
     service: str
     replicas: int
@@ -858,7 +858,7 @@ class NodeOutage(TypedDict):
 
     `isBrief`: it ends once a replacement runs elsewhere. That needs no force, nor does a wait for a pinned volume.
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
-    `losesFiles`: it would lose the data in an anonymous volume. No round is started for such a node, even with force."""
+    `losesFiles`: it would lose data outside its volumes. Only `acceptLoss` accepts that."""
 
     service: str
     detail: str
@@ -1307,6 +1307,7 @@ class Round(TypedDict):
     `nodeId` is the node that it works on, if any, and `message` says what its `step` waits for.
     `error` says why it has stopped, and `output` has the last lines of the command on that node.
     `ignored` are the IDs of the nodes that may be down. `force` accepts all outages.
+    `losses` are the services that may lose their data outside volumes.
     A scheduled round has a `group`, and begins no node after `windowEndSeconds`.
     `cancelledBy` is set from the request on. `moved` counts the replicas that were spread again."""
 
@@ -1331,6 +1332,7 @@ class Round(TypedDict):
     cancelledBy: str
     moved: int
     endedSeconds: float
+    losses: list[str]
 
 class RoundNode(TypedDict):
     """A node in a round. `role` is manager, leader or worker. `note` says why it is skipped, or what was done.

@@ -105,6 +105,13 @@ def given_name(text: str) -> str:
     return text
 
 
+def fill_choice(text: str) -> tuple[str, str]:
+    """A volume, and the ID of a container or `none`."""
+    if match := re.fullmatch(r"([^=]+)=(none|[0-9a-f]{6,64})", text):
+        return match[1], match[2]
+    raise ValueError("expected VOLUME=CONTAINER with the container's ID, or VOLUME=none")
+
+
 def commit_id(text: str) -> str:
     """Parse a commit's hash, which may be abbreviated as git does it, or raise ValueError."""
     if not 7 <= len(text) <= 64 or text.lower().strip("0123456789abcdef"):

@@ -28,7 +28,7 @@ HELPER_IMAGE = "skep/empty:1"
 ID_LABEL = "skep.data-id"
 """Marks a data volume, and distinguishes it from earlier volumes with the same name."""
 
-_MOUNT = "/volume"
+MOUNT = "/volume"
 _DIRECTORY = "private"
 """Has mode 0700, so that only root can reach the files, whatever their own owner and mode."""
 _CONTENT = "content"
@@ -112,7 +112,7 @@ class DockerDataVolumes:
                     return
                 await self._create_helper(helper, name, labels)
             try:
-                await self._write(helper, _writable_mount(), "/")
+                await self._write(helper, volume_root(0o777), "/")
             except RejectedError:
                 await self._engine.remove_container(helper)
                 raise
@@ -170,15 +170,10 @@ class DockerDataVolumes:
             await self._engine.remove_container(_reader(name))
 
     async def _create_helper(self, helper: str, volume: str, labels: Mapping[str, str]) -> None:
-        options: JsonObject = {"NoCopy": True, "Labels": labels, "DriverConfig": {"Name": "local"}}
-        mount: JsonObject = {"Type": "volume", "Source": volume, "Target": _MOUNT, "VolumeOptions": options}
-        host: JsonObject = {"NetworkMode": "none", "Mounts": [mount]}
         async with self._lock(HELPER_IMAGE):
-            if await self._engine.image(HELPER_IMAGE) is None:
-                await self._engine.import_image(HELPER_IMAGE, _archive("empty", b"", 0, 0, 0o400), ())
-        await self._engine.create_container(helper, {"Image": HELPER_IMAGE, "Cmd": ["unused"], "HostConfig": host})
+            await create_helper(self._engine, helper, volume, labels)
 
-    async def _write(self, helper: str, archive: AsyncIterator[bytes], folder: str = _MOUNT) -> None:
+    async def _write(self, helper: str, archive: AsyncIterator[bytes], folder: str = MOUNT) -> None:
         path = f"containers/{quote(helper)}/archive"
         query = [("path", folder)]
         async with self._http.stream(Request(f"copy a file to {helper}", "PUT", path, query, archive), ACT_TIMEOUT_S):
@@ -186,7 +181,7 @@ class DockerDataVolumes:
 
     async def _read(self, helper: str, file: str) -> bytes:
         what = f"copy a file from {helper}"
-        query = [("path", f"{_MOUNT}/{_DIRECTORY}/{file}")]
+        query = [("path", f"{MOUNT}/{_DIRECTORY}/{file}")]
         data = await self._http.raw(what, f"containers/{quote(helper)}/archive", query, OBJECT_BYTES_MAX)
         try:
             with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
@@ -197,6 +192,16 @@ class DockerDataVolumes:
             raise UnavailableError(f"could not {what} on {self._http.endpoint}: invalid archive") from error
 
 
+async def create_helper(engine: Engine, helper: str, volume: str, labels: Mapping[str, str]) -> None:
+    """Create a container that has the volume at MOUNT. A missing volume is created with these labels."""
+    options: JsonObject = {"NoCopy": True, "Labels": labels, "DriverConfig": {"Name": "local"}}
+    mount: JsonObject = {"Type": "volume", "Source": volume, "Target": MOUNT, "VolumeOptions": options}
+    host: JsonObject = {"NetworkMode": "none", "Mounts": [mount]}
+    if await engine.image(HELPER_IMAGE) is None:
+        await engine.import_image(HELPER_IMAGE, _archive("empty", b"", 0, 0, 0o400), ())
+    await engine.create_container(helper, {"Image": HELPER_IMAGE, "Cmd": ["unused"], "HostConfig": host})
+
+
 def _writer(volume: str) -> str:
     return f"{volume}.writer"
 
@@ -205,11 +210,13 @@ def _reader(volume: str) -> str:
     return f"{volume}.reader"
 
 
-async def _writable_mount() -> AsyncIterator[bytes]:
-    """A tar stream for a helper's root, which sets the mode of its volume."""
-    directory = tarfile.TarInfo(_MOUNT.lstrip("/"))
+async def volume_root(mode: int, uid: int = 0, gid: int = 0) -> AsyncIterator[bytes]:
+    """A tar stream for a helper's root, which sets the mode and the owner of its volume."""
+    directory = tarfile.TarInfo(MOUNT.lstrip("/"))
     directory.type = tarfile.DIRTYPE
-    directory.mode = 0o777
+    directory.mode = mode
+    directory.uid = uid
+    directory.gid = gid
     directory.mtime = int(time.time())
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as archive:

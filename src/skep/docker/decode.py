@@ -618,6 +618,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         ports=_published(_bound(answer.network_settings.ports or {})),
         node=answer.node.name,
         image_id=answer.image,
+        binds=tuple(sorted(mount.destination for mount in answer.mounts or () if not mount.name)),
         volumes=_volumes(answer.mounts),
         started_s=unix_s(state.started_at),
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
@@ -692,7 +693,8 @@ class SwarmSpecAnswer(Struct, rename="pascal"):
 
 def read_swarm_labels(answer: SwarmSpecAnswer) -> SwarmLabels:
     """The Swarm's own labels."""
-    return SwarmLabels(answer.version.index, answer.spec.get("Labels") or {})
+    history = (answer.spec.get("Orchestration") or {}).get("TaskHistoryRetentionLimit", 0)
+    return SwarmLabels(answer.version.index, answer.spec.get("Labels") or {}, history)
 
 
 def read_tokens(answer: SwarmAnswer) -> JoinTokens:

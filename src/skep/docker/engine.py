@@ -25,6 +25,7 @@ from skep.docker.connection import (
     filters_query,
     json_values,
 )
+from skep.docker.container_files import DockerContainerFiles
 from skep.docker.data_volumes import DockerDataVolumes
 from skep.docker.decode import (
     ContainerAnswer,
@@ -68,7 +69,7 @@ from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.layers import Blob
 from skep.model.state import Role
-from skep.ports import DataVolumes
+from skep.ports import ContainerFileAccess, DataVolumes
 from skep.specs.endpoints import ssh_target
 from skep.system.http_client import MIB
 
@@ -499,6 +500,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
     def data_volumes(self) -> DataVolumes:
         return DockerDataVolumes(self, self._http)
 
+    @cached_property
+    def container_files(self) -> ContainerFileAccess:
+        return DockerContainerFiles(self, self._http)
+
     async def close(self) -> None:
         await self._http.close()
 
@@ -630,9 +635,9 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         async with self._http.stream(request):
             pass  # the response comes after the last file, and has no body
 
-    async def get_files(self, container: str, folder: str) -> AsyncIterator[bytes]:
-        path = f"containers/{quote(container)}/archive"
-        request = Request(f"copy files from container {container}", "GET", path, [("path", f"{folder}/.")])
+    async def get_files(self, container: str, path: str) -> AsyncGenerator[bytes, None]:
+        route = f"containers/{quote(container)}/archive"
+        request = Request(f"copy files from container {container}", "GET", route, [("path", path)])
         async with self._http.stream(request) as chunks:
             async for chunk in chunks:
                 yield chunk

@@ -3,7 +3,7 @@
 The docstrings of `Finding` and `Checkup` become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import StrEnum
 from ipaddress import IPv4Network
 
@@ -127,11 +127,16 @@ class NoReport:
 
 @dataclass(frozen=True, slots=True)
 class AnonymousMount:
-    """A container's mount of a volume that Docker has named. `is_written`: a job has seen a new regular file in it."""
+    """A container's mount of a volume that Docker has named.
+
+    is_written: a search has seen a new regular file in it.
+    is_unread: the search has seen only a part of it, so it may have any data.
+    """
 
     volume: str
     path: str
     is_written: bool = False
+    is_unread: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,22 +154,23 @@ class DatabaseFile:
 
 
 @dataclass(frozen=True, slots=True)
+class UploadFolder:
+    """A folder into which a container has written uploads. `root` is as in `DatabaseFile`."""
+
+    path: str
+    root: str = "/"
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerFiles:
     """The files of a container that would be deleted with it.
 
-    is_layer_read: a job has searched its own layer for databases. An engine's listing gives only the `mounts`.
-    copies: the volumes into which a rescue has copied its databases. It is paused, and has not written since.
+    uploads: its folders with uploads.
     """
 
     mounts: tuple[AnonymousMount, ...] = ()
     databases: tuple[DatabaseFile, ...] = ()
-    is_layer_read: bool = False
-    copies: frozenset[str] = frozenset()
-
-    def with_layer_of(self, earlier: "ContainerFiles") -> "ContainerFiles":
-        """Add the databases that an earlier look has found in the layer."""
-        in_layer = (file for file in earlier.databases if file.root == "/")
-        return replace(self, databases=(*self.databases, *in_layer))
+    uploads: tuple[UploadFolder, ...] = ()
 
 
 class Ipvs(StrEnum):

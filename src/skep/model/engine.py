@@ -83,10 +83,14 @@ class JoinTokens:
 
 @dataclass(frozen=True, slots=True)
 class SwarmLabels:
-    """A Swarm's own labels, and the version of the Swarm object."""
+    """A Swarm's own labels, and the version of the Swarm object.
+
+    task_history: the tasks that it keeps for each replica, with their containers. Negative for all.
+    """
 
     version: int
     labels: Mapping[str, str]
+    task_history: int = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,6 +253,7 @@ class Container:
     image, image_id: the image's name and ID at creation.
     oom_killed: the kernel killed it for lack of memory. None in a list, which does not tell.
     started_s: the Unix time of its last start. 0 in a list, and if it has never run.
+    binds: the targets of its mounts that are no volumes. Empty in a list.
     failed_check: the output of its last health check, or else its exit code, if that has failed. Empty in a list.
     """
 
@@ -269,6 +274,7 @@ class Container:
     volumes: tuple[VolumeUse, ...] = ()
     started_s: float = field(default=0.0, compare=False)
     failed_check: str = field(default="", repr=False, compare=False)
+    binds: tuple[str, ...] = field(default=(), compare=False)
 
 
 KILLED_CODE = 137

@@ -62,6 +62,7 @@ class MaintenancePolicy:
 class RoundRequest:
     """A request for a round. `nodes` and `ignored` have any names of nodes, and no `nodes` stands for all.
 
+    `losses` are the services whose data outside volumes may be lost.
     A schedule's request names its `group`, and the wall time at which its window ends.
     """
 
@@ -74,6 +75,7 @@ class RoundRequest:
     force: bool = False
     group: str = ""
     window_end_s: float = 0.0
+    losses: tuple[str, ...] = ()
 
 
 class RoundStep(StrEnum):
@@ -115,7 +117,7 @@ class NodeOutage:
 
     `isBrief`: it ends once a replacement runs elsewhere. That needs no force, nor does a wait for a pinned volume.
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
-    `losesFiles`: it would lose the data in an anonymous volume. No round is started for such a node, even with force.
+    `losesFiles`: it would lose data outside its volumes. Only `acceptLoss` accepts that.
     """
 
     service: str
@@ -183,6 +185,7 @@ class Round:
     `nodeId` is the node that it works on, if any, and `message` says what its `step` waits for.
     `error` says why it has stopped, and `output` has the last lines of the command on that node.
     `ignored` are the IDs of the nodes that may be down. `force` accepts all outages.
+    `losses` are the services that may lose their data outside volumes.
     A scheduled round has a `group`, and begins no node after `windowEndSeconds`.
     `cancelledBy` is set from the request on. `moved` counts the replicas that were spread again.
     """
@@ -208,6 +211,7 @@ class Round:
     cancelled_by: str = ""
     moved: int = 0
     ended_s: float = 0.0
+    losses: tuple[str, ...] = ()
 
     @property
     def is_open(self) -> bool:

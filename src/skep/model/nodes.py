@@ -39,6 +39,7 @@ class Drain:
 
     is_maintenance: a round of maintenance has made the request, and will activate the node.
     accepted: the services whose downtime is permitted without `force`. They do not move first.
+    losses: the services whose data outside volumes may be lost.
     """
 
     who: str
@@ -48,6 +49,7 @@ class Drain:
     done: bool = False
     is_maintenance: bool = False
     accepted: tuple[str, ...] = ()
+    losses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,6 +136,8 @@ def drain_of(node: Node) -> Drain | None:
         case {"Who": str(who), "Why": str(why), "Since": int(since_s), "Force": bool(force), "Done": bool(done)}:
             accepted = fields.get("Maintenance")
             drain = Drain(who, why, since_s, force, done)
+            if isinstance(losses := fields.get("Losses"), list):
+                drain = replace(drain, losses=tuple(map(str, losses)))
             if isinstance(accepted, list):
                 drain = replace(drain, is_maintenance=True, accepted=tuple(map(str, accepted)))
             return None if done and node.availability != "drain" else drain
@@ -157,8 +161,9 @@ def labels_with(node: Node, drain: Drain | None) -> Mapping[str, str]:
     if drain is None:
         return others
     fields = {"Who": drain.who, "Why": drain.why, "Since": int(drain.since_s), "Force": drain.force, "Done": drain.done}
-    maintenance = {"Maintenance": drain.accepted} if drain.is_maintenance else {}
-    return {**others, DRAIN_LABEL: json.dumps({**fields, **maintenance})}
+    optional = {"Maintenance": drain.accepted} if drain.is_maintenance else {}
+    optional |= {"Losses": drain.losses} if drain.losses else {}
+    return {**others, DRAIN_LABEL: json.dumps({**fields, **optional})}
 
 
 def relabelled(node: Node, wanted: Mapping[str, str]) -> Mapping[str, str]:

@@ -55,15 +55,22 @@ class RiskKind(Enum):
     """A database gets a tag without a version, or an image whose version cannot be compared."""
     DATABASE_LOGIN = auto()
     """A database gets a password or an account that its server does not accept."""
-    ANONYMOUS_FILES_LOST = auto()
-    """A service with a named volume loses the files in an anonymous one."""
-    ANONYMOUS_FILES = auto()
-    """A service has other such files: they are probably a cache, or the deploy keeps their container."""
-    ANONYMOUS_FILES_UNCHECKED = auto()
-    GUARDED_DATABASE_LOST = auto()
-    """A guarded service, such as one with `unsaved: block`, loses a database that is in none of its volumes."""
-    DATABASE_LOST = auto()
-    """Any other service loses such a database."""
+    FILES_LOST = auto()
+    """A container ends with data that is in none of its named volumes."""
+    FILES_UNSEEN = auto()
+    """A container ends that skep has failed to search for such data."""
+    FILES_UNCHECKED = auto()
+    """The same, where skep has no way to the container's engine."""
+    CACHE_LOST = auto()
+    """A container ends with other files in an anonymous volume."""
+    FILL = auto()
+    """A service stops while its files are copied into a new volume."""
+    FILL_INCOMPLETE = auto()
+    """A new volume does not get the files that containers may have at its path."""
+    FILL_UNDECIDED = auto()
+    """A user must choose the container whose database a new volume gets. No consent takes the place of that."""
+    FILLED_MOUNT_DROPPED = auto()
+    """A service loses the volume into which its files have just moved."""
     SECOND_WRITER = auto()
     """Two containers would write a database's files at the same time."""
     BROKER_RENAMED = auto()
@@ -95,8 +102,8 @@ class Risk:
 
     @property
     def deletes_data(self) -> bool:
-        """Whether the deploy itself deletes data. The other risks leave it in an old volume, or in a backup."""
-        return self.kind in (RiskKind.ANONYMOUS_FILES_LOST, RiskKind.GUARDED_DATABASE_LOST)
+        """Whether the change itself may delete data. The other risks leave it in an old volume, or in a backup."""
+        return self.kind in (RiskKind.FILES_LOST, RiskKind.FILES_UNSEEN)
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,8 +38,8 @@ OnRollback = Literal["", "restore", "keep"]
 Overlap = Literal["skip", "allow", "replace"]
 """What a due time does while an earlier run is active: nothing, start beside it, or end it and start."""
 
-Unsaved = Literal["warn", "block", "ignore"]
-"""What skep does about a database that a container keeps outside its volumes."""
+Unsaved = Literal["", "block", "ignore"]
+"""What skep does about data that a container keeps outside its volumes. Empty is the default, and means `block`."""
 
 Scheme = Literal["http", "h2c", "https"]
 """The protocol between a proxy and a container. `h2c` is HTTP/2 without TLS, as gRPC servers speak it."""
@@ -76,7 +76,7 @@ class ServiceOptions:
     image_check: it has a domain, and relies on the `HEALTHCHECK` of its built image.
     own_start_period: its file writes a `start_period` that equals the default, so the body cannot tell them apart.
     request_alerts: failing requests to its domains are a problem.
-    unsaved: with `warn`, a database outside its volumes is a problem. With `block`, skep also refuses to delete it.
+    unsaved: with `ignore`, data outside its volumes is neither a problem nor guarded.
     hold: requests to its domains wait while a release has stopped it.
     sticky: a cookie keeps each visitor on one replica.
     scheme: the protocol that the container speaks on `port`.
@@ -113,7 +113,7 @@ class ServiceOptions:
     image_check: bool = False
     own_start_period: bool = False
     request_alerts: bool = True
-    unsaved: Unsaved = "warn"
+    unsaved: Unsaved = ""
     hold: bool = True
     sticky: bool = False
     scheme: Scheme = "http"

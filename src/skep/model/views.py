@@ -463,8 +463,8 @@ class DrainEffectView:
 
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
-    `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service writes a named
-    volume, and would lose the files in an anonymous one.
+    `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service would lose data
+    outside its volumes, and `acceptLoss` lacks its name. `force` does not accept that.
     """
 
     service: str
@@ -495,7 +495,7 @@ class NodeChangeView:
 class DryRun:
     """A command to preview.
 
-    `count` and `accepted_losses` belong to scale, `to` to rollback, and `cascade` and `dissolve` to delete.
+    `count` belongs to scale, `to` to rollback, and `cascade` and `dissolve` to delete.
     """
 
     command: Literal["scale", "rollback", "retry", "pause", "resume", "delete"]
@@ -515,12 +515,14 @@ class Caller:
     why: the client's optional reason, stored with the revision and shown in events.
     if_generation: the generation that the command's single object must have; 0 if it must not exist.
     person: the name that the client gives for its user. It is a label for the history, and grants nothing.
+    accepted_losses: as in `ApplyOptions`, for the other commands.
     """
 
     who: str
     why: str = ""
     if_generation: int | None = None
     person: str = ""
+    accepted_losses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -552,8 +554,10 @@ class ApplyOptions:
     sender: Sender | None = None
     accepted_losses: tuple[str, ...] = ()
     """The volumes and services whose data the request may lose."""
-    is_dry_run: bool = False
-    """No deploy follows this plan, so it waits for the searches that would otherwise run during the build."""
+    fills: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """By new volume, the container whose database it gets, or `NO_FILL`."""
+    deploy_follows: bool = False
+    """A deploy follows this plan, and searches the containers for unsaved data. So the plan does not."""
 
     @property
     def road(self) -> Road:

@@ -154,7 +154,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "disk_check_s",
         600.0,
         "s",
-        "How often a job measures each node's disk. 0 turns off DiskNearlyFull, KilledForMemory and UnsavedDatabase.",
+        "How often a job measures each node's disk. 0 turns off DiskNearlyFull, KilledForMemory and the watch of data.",
         most=DAY_S,
     ),
     _setting(

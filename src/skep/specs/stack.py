@@ -69,7 +69,7 @@ def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = No
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
     if options.database:
         shown["Database"] = options.database
-    if options.unsaved != "warn":
+    if options.unsaved:
         shown["Unsaved"] = options.unsaved
     if options.unsaved_paths:
         shown["UnsavedPaths"] = ", ".join(options.unsaved_paths)

@@ -92,7 +92,7 @@ class OptionsPart(Properties):
     image_check: bool = False
     own_start_period: bool = False
     request_alerts: bool = True
-    unsaved: Unsaved = "warn"
+    unsaved: Unsaved = ""
     hold: bool = True
     sticky: bool = False
     scheme: Scheme = "http"

@@ -42,6 +42,7 @@ from skep.model.stack_records import StackRecords
 from skep.model.state import ActionFailure, AdoptedContainers, ClusterState, Event, Record, Revision, ServiceImage
 from skep.model.text_cache import cache_while_kept
 from skep.model.transfers import StoredTransfers
+from skep.model.unsaved import UnsavedRecord
 from skep.model.upkeep import UpkeepRecord
 from skep.model.urls import UrlRecord
 from skep.model.volumes import Pin
@@ -308,6 +309,9 @@ MAINTENANCE_SCHEDULES_PATH = "maintenance-schedule/"
 DATA_DRAINS_PATH = "data-drain/"
 """Followed by the ID of a node. The document is its `DataDrain`."""
 
+UNSAVED_PATH = "unsaved/"
+"""The prefix of each cluster's `UnsavedRecord`."""
+
 BUILDS_PATH = "builds/"
 """The prefix of a cluster's KnownBuilds."""
 
@@ -441,6 +445,7 @@ Document = (
     | ExpectedServers
     | PauseRecord
     | DataDrain
+    | UnsavedRecord
     | Maintenance
     | StoredRuns
     | StoredTransfers

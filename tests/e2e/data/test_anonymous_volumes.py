@@ -1,16 +1,13 @@
 """An image's `VOLUME` hides a real PostgreSQL from its named volume. No stop may delete its rows or logs."""
 
 import json
-import os
 import re
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from skep.docker.node_image import Entry, example_entries
 from tests.e2e.conftest import MakeSkep
-from tests.e2e.machine import docker
 from tests.e2e.shop import SETTINGS, create_secret
 from tests.e2e.specs import changed, document, quickstart
 from tests.e2e.stacks.test_stacks import HOST_NETWORK, WAIT, Stack
@@ -22,7 +19,6 @@ from tests.engines.postgres import DATA
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 POSTGRES, APP = "skep/official-postgres:1", "skep/two-volumes:1"
-IMAGE_FIELD = "{{.Spec.TaskTemplate.ContainerSpec.Image}}"
 ON_WORKER = {"replicas": 1, "placement": {"constraints": ["node.role==worker"]}}
 
 
@@ -80,10 +76,6 @@ def node(shop: Stack, role: str) -> str:
     return shop.docker("node", "ls", f"--filter=role={role}", "--format={{.Hostname}}")
 
 
-def on_worker(shop: Stack, *arguments: str) -> str:
-    return docker(shop.world.socket(shop.world.machines("workers")[0]), *arguments)
-
-
 def is_reported(shop: Stack) -> bool:
     return "no part of volume shop_data" in " ".join(shop.world.skep.call("status").stdout.split())
 
@@ -92,7 +84,7 @@ def test_a_covered_volume_is_a_problem_and_nothing_stops_its_database(shop: Stac
     eventually(lambda: is_reported(shop), True, poll_s=3)
     tasks = shop.tasks()
     running = said(shop, "volume", "backup", "shop_data", "--while", "running", *WAIT, code=0)
-    assert f"Warning: the snapshot lacks {DATA}" in running and "the snapshot is empty" in running
+    assert f"Warning: the snapshot lacks the database {DATA}" in running and "the snapshot is empty" in running
     for command in (
         ("volume", "backup", "shop_data", *WAIT),
         ("volume", "move", "shop_data", node(shop, "manager"), *WAIT),
@@ -104,19 +96,10 @@ def test_a_covered_volume_is_a_problem_and_nothing_stops_its_database(shop: Stac
     assert (shop.tasks(), sql(shop, "SELECT count(*) FROM rows")) == (tasks, "1000")
 
 
-def test_the_printed_rescue_keeps_every_row(shop: Stack) -> None:
-    rescue = said(shop, "volume", "backup", "shop_data", code=1).partition("If the data may be lost")[0]
-    on_worker(shop, "tag", shop.docker("service", "inspect", "--format", IMAGE_FIELD, "shop_app"), "busybox")
-    variables = os.environ | {"DOCKER_HOST": f"unix://{shop.world.socket(shop.world.machines('workers')[0])}"}
+def test_the_advised_mount_keeps_every_row(shop: Stack) -> None:
     shop.services["db"]["volumes"].append(f"db-database:{DATA}")
     shop.objects["volumes"]["db-database"] = shop.objects["volumes"]["data"]
-    for command in re.findall(r"`((?:docker|skep) [^`]+)`", rescue):
-        if command.startswith("skep stack deploy"):
-            shop.deploy()
-        elif command.startswith("skep"):
-            shop.world.skep.run(*command.split()[1:])
-        else:
-            subprocess.run(["sh", "-c", command], env=variables, check=True)
+    shop.deploy()
     assert "Warning" not in said(shop, "volume", "backup", "shop_db-database", *WAIT, code=0)
     assert sql(shop, "SELECT count(*) FROM rows") == "1000"
     eventually(lambda: is_reported(shop), False, poll_s=3)
@@ -147,7 +130,7 @@ def test_a_second_volume_is_kept_until_it_is_disposable_and_a_cache_is_named(sho
         return {found["result"]: found["detail"] for found in findings if found["check"] == "mounts"}
 
     shop.exec("app", "sh", "-c", "echo key >/config/key")
-    assert "add the mount `app-config:/config`" in said(shop, "volume", "backup", "shop_files", code=1)
+    assert "add `app-config:/config`" in said(shop, "volume", "backup", "shop_files", code=1)
     assert "shop_app loses the files in /config" in checked()["failed"]
     shop.services["app"]["volumes"].append("app-config:/config")
     shop.objects["volumes"]["app-config"] = {"x-skep": {"disposable": True}}

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.node_image import Entry, example_entries, libraries
-from tests.e2e.guides import DEPLOY, LOAD, commands
+from tests.e2e.guides import LOAD, commands
 from tests.e2e.sets.loading import Fault, User, user_of_a_swarm
 from tests.e2e.stacks.test_stacks import service
 from tests.engines.host import HostEngine
@@ -102,19 +102,6 @@ def test_a_file_and_a_folder_return_whole_with_the_live_owner_and_mode(user: Use
     shutil.rmtree(uploads / "2026/05")
     user.paste(PUT_FILE.replace("-C .. logo.png", "-C ../uploads ."))
     assert state(uploads) == saved
-
-
-def test_the_files_of_a_running_container_keep_their_owners(user: User) -> None:
-    save, _deploy, send = commands("Keep the files of a running container", DEPLOY)[0].splitlines()
-    uploads = volume(user, "uploads")
-    (uploads / "2026/latest").unlink(missing_ok=True)  # busybox gives every link to root
-    (uploads / "kept").write_bytes(os.urandom(100_000))
-    give_to_the_application(uploads, 0o750, 0o640)
-    before = state(uploads)
-    user.paste(f"{save} rm {uploads}/kept")
-    user.paste_with_cut_file(send, "uploads.tgz")
-    user.paste(send)
-    assert state(uploads) == before
 
 
 def add_orders_as_in_a_crash(file: Path, count: int) -> None:

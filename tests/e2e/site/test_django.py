@@ -47,12 +47,7 @@ def test_a_django_project_reaches_https_and_a_passed_drill(laptop: Laptop) -> No
         project.commit_volume(f"./exports:{EXPORTS}")
         assert f"skep add {STACK} --update" in laptop.skep("deploy", STACK, "--yes", exits=1)
         assert "changed web: volumes" in laptop.skep("add", STACK, "--update")
-        keeping = (  # "Keep the files of a running container" in docs/deploy.md
-            f"{in_web} tar -czf - -C {EXPORTS} . > ~/exports.tgz",
-            f"skep deploy {STACK} --yes",
-            f"{in_web} tar -xzf - -C {EXPORTS} < ~/exports.tgz",
-        )
-        assert laptop.call("sh", "-ec", "\n".join(keeping), HOME=str(laptop.network.home)).returncode == 0
+        laptop.skep("deploy", STACK, "--yes")
         assert laptop.skep("exec", STACK, "web", "--", "cat", f"{EXPORTS}/report") == "7\n"
         assert "album_path.exports" in laptop.skep("volume", "ls")
         assert project.state() == state | {"release": 2, "migrations": 2}

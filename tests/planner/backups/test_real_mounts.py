@@ -6,9 +6,9 @@ import pytest
 
 from skep.model.doctor import AnonymousMount, ContainerFiles
 from skep.model.json import JsonObject
-from skep.model.spec import Mount
+from skep.model.spec import Mount, WorkloadSpec
+from skep.planner.unsaved.reports import mount_report
 from skep.planner.volumes.live_containers import LiveContainer
-from skep.planner.volumes.real_mounts import mount_report
 from tests.planner.backups.swarms import NODE, service
 
 WRITTEN = AnonymousMount("f" * 64, "/lib/pg/data", is_written=True)
@@ -36,5 +36,6 @@ def test_only_a_service_with_data_is_kept_running(mounts: list[Mount], covered: 
     ]
     db = replace(service("db"), spec={"TaskTemplate": {"ContainerSpec": {"Mounts": sent}}})
     found = ContainerFiles((WRITTEN, AnonymousMount("e", "/unused")))
-    report = mount_report([LiveContainer("c", db, NODE, mounts)], {"c": found}, {})
-    assert ([files.covered for files in report.files], bool(report.refusals)) == (covered, is_refused)
+    report = mount_report([(LiveContainer("c", db, NODE, WorkloadSpec("db", "pg", 1, mounts=tuple(mounts))), found)])
+    named = [*(find.covered for find in report.finds), *("" for _ in report.caches)]
+    assert (named, bool(report.refusals)) == (covered, is_refused)

@@ -11,10 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile
+from skep.model.databases import is_within
+from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
+from skep.model.engine import Container
 from skep.model.logs import LogLine
+from skep.model.unsaved import ListedFile
 from skep.planner.doctor.mounts import MOUNTS_SCRIPT, container_files
 from skep.planner.doctor.requests import FIND_DATA
+from skep.planner.unsaved import engine_search
 
 VOLUME = "ab" * 32
 
@@ -45,6 +49,7 @@ def read(data: Path) -> dict[str, ContainerFiles]:
 
 
 def look(data: Path) -> dict[str, list[AnonymousMount]]:
+    layer(data, "true")
     return {id: list(files.mounts) for id, files in read(data).items()}
 
 
@@ -57,6 +62,7 @@ def look(data: Path) -> dict[str, list[AnonymousMount]]:
         (-3600, "touch -r ../../../containers/c1/hostname in-the-first-second", True),
         (-3600, "touch -d 2020-01-01 from-the-image", False),
         (60, "touch -d 2020-01-01 unpacked-later", True),
+        (60, "echo query >.psql_history", False),
     ],
 )
 def test_only_regular_files_of_the_container_count(tmp_path: Path, age_s: int, command: str, is_written: bool) -> None:
@@ -120,8 +126,7 @@ def test_a_layer_is_searched_for_written_databases(tmp_path: Path, command: str,
     container(tmp_path, age_s=3)
     layer(tmp_path, command)
     os.utime(tmp_path / "containers/c1/hostname", (int(time.time()) - 3,) * 2)
-    found = read(tmp_path)["c1"]
-    assert (list(found.databases), found.is_layer_read) == (databases, True)
+    assert list(read(tmp_path)["c1"].databases) == databases
 
 
 @pytest.mark.parametrize("store", ["containerd", "containerd behind a link"])
@@ -133,7 +138,7 @@ def test_the_list_of_mounts_leads_to_a_layer_of_containerd(tmp_path: Path, store
 
 def test_a_missing_layer_is_not_taken_for_empty(tmp_path: Path) -> None:
     container(tmp_path)
-    assert not read(tmp_path)["c1"].is_layer_read
+    assert read(tmp_path) == {}
 
 
 def test_an_anonymous_volume_is_searched_too(tmp_path: Path) -> None:
@@ -142,15 +147,65 @@ def test_an_anonymous_volume_is_searched_too(tmp_path: Path) -> None:
     assert read(tmp_path)["c1"].databases == (DatabaseFile("/data/notes.db", "/data", "/data"),)
 
 
+def test_an_image_s_database_that_is_read_much_later_is_no_data(tmp_path: Path) -> None:
+    container(tmp_path, age_s=3600)
+    layer(tmp_path, f"cp $DB app/db.sqlite3; {OLD} app/db.sqlite3")
+    assert read(tmp_path)["c1"].databases == ()
+
+
+UPLOADS = {
+    "app/media/2027/a.png": "/app/media",
+    "app/public/uploads/a b\\*.pdf": "/app/public/uploads",
+    "app/upload/media/a": "/app/upload",
+    "srv/attachments/a": "/srv/attachments",
+    "app/module/uploads/files/a": "/app/module/uploads/files",
+    "app/module/uploads/notes.txt": "",
+    "app/media/.gitkeep": "",
+    "app/.next/media/a": "",
+    "app/media/CACHE/a.png": "",
+    "app/sessions/uploads/a": "",
+    "tmp/uploads/a": "",
+    "app/staticfiles/admin/media/a.css": "",
+    "app/dist/media/a.woff": "",
+    "app/node_modules/x/media/a": "",
+    "app/multimedia/a": "",
+    "app/media": "",
+}
+
+
+@pytest.mark.parametrize(("path", "folder"), UPLOADS.items(), ids=UPLOADS)
+def test_the_script_and_the_engine_s_lists_find_the_same_uploads(tmp_path: Path, path: str, folder: str) -> None:
+    container(tmp_path, age_s=3)
+    code = "app/module/uploads/models.py"
+    commands = (f"mkdir -p {shlex.quote(name.rpartition('/')[0])}; echo >{shlex.quote(name)}" for name in (path, code))
+    layer(tmp_path, "; ".join((*commands, f"{OLD} {code}")))
+    expected = (UploadFolder(folder),) if folder else ()
+    assert read(tmp_path)["c1"].uploads == expected
+
+    files = [ListedFile(f"/{path}", 1, 100), ListedFile(f"/{code}", 1, 0)]
+    asked = engine_search.paths_to_list({f"/{path}": True})
+    listed = [file for file in files if any(is_within(file.path, top) for top in asked)]
+    running = Container("c1", "", "", "running", {}, 0, started_s=99)
+    assert engine_search.container_files(running, {}, listed, (), {}).uploads == expected
+
+
+@pytest.mark.parametrize(("age_s", "is_upload"), [(3, False), (60, True)])
+def test_media_that_an_entrypoint_copies_with_its_code_are_no_uploads(
+    tmp_path: Path, age_s: int, is_upload: bool
+) -> None:
+    container(tmp_path, age_s=age_s)
+    layer(tmp_path, "mkdir -p html/images/media; echo >html/main.js; echo >html/images/media/a.png")
+    files = [ListedFile("/html/images/media/a.png", 1, age_s)]
+    running = Container("c1", "", "", "running", {}, 0, started_s=1)
+    listed = engine_search.container_files(running, {"/html/main.js": True}, files, (), {})
+    assert read(tmp_path)["c1"].uploads == listed.uploads == (UploadFolder("/html/images/media"),) * is_upload
+
+
 @pytest.mark.parametrize(
-    ("is_paused", "marked", "copies"),
-    [(True, "2099-01-01", {"new"}), (False, "2099-01-01", set()), (True, "2020-01-01", set())],
-    ids=["halted", "running again", "written since"],
+    ("volume", "folder"),
+    [("/app/uploads", "/app/uploads"), ("/media/files", "/media/files"), ("/html", None), ("/tmp/uploads", None)],
 )
-def test_a_copy_counts_only_if_nothing_can_be_newer(tmp_path: Path, is_paused: bool, marked: str, copies: set) -> None:
-    container(tmp_path, age_s=60)
-    config = tmp_path / "containers/c1/config.v2.json"
-    config.write_text(f'{{"State":{{"Paused":{json.dumps(is_paused)}}},{config.read_text()[1:]}')
-    (tmp_path / "volumes/new/_data").mkdir(parents=True)
-    layer(tmp_path, f"cp $DB app/db.sqlite3; touch -d {marked} {tmp_path}/volumes/new/_data/.rescued-c1")
-    assert read(tmp_path)["c1"].copies == copies
+def test_the_path_of_an_anonymous_volume_may_show_uploads(tmp_path: Path, volume: str, folder: str | None) -> None:
+    files = container(tmp_path, volume, age_s=60)
+    layer(tmp_path, f"echo >{files}/a.png")
+    assert read(tmp_path)["c1"].uploads == ((UploadFolder(folder, volume),) if folder else ())

@@ -8,7 +8,6 @@ from skep.model.restic import HELPER_IMAGE
 from skep.model.spec import Key
 from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
 from tests.sim.database import VOLUME
 
@@ -30,6 +29,13 @@ async def checked(shop: Shop) -> set[str]:
     }
 
 
+async def lose_endpoints(shop: Shop) -> None:
+    """Only a job can then search the workers."""
+    shop.swarm.leader.host.images[HELPER_IMAGE] = "sha256:3"
+    await shop.core.commands.free(Key.parse("group/workers"), ANN)
+    await shop.restart()
+
+
 def with_overview(test):
     return with_shop(test, overview=True)
 
@@ -48,9 +54,10 @@ async def test_no_command_stops_a_service_once_it_has_written_there(shop):
         lambda: shop.core.lifecycle.carry_out("stop", DB, (), ANN),
         lambda: shop.core.lifecycle.carry_out("restart", DB, (), ANN),
         lambda: shop.core.nodes.drain(source.id, "", ANN),
+        lambda: shop.core.nodes.drain(source.id, "", ANN, force=True),
         lambda: shop.core.nodes.drain(source.id, "", ANN, force=True, move_data=True),
     ):
-        with pytest.raises(RefusedError, match=r"docker cp .*`db-config:/config`.*disposable: true"):
+        with pytest.raises(RefusedError, match=r"add `db-config:/config`.*unsaved: \[/config].*--accept-loss shop_db"):
             await command()
     assert "would delete the files" in (await shop.start(BACKUP, due_s=shop.sim.clock.wall_s())).error
     await shop.do(BACKUP, during="running")
@@ -72,26 +79,48 @@ async def test_files_that_appear_after_the_plan_fail_the_backup_before_its_stop(
 
 
 @with_shop
-async def test_a_backup_warns_if_it_cannot_look_but_remembers_known_files(shop):
-    give_volume(shop, "/config", is_written=True)
+async def test_a_backup_warns_only_if_skep_has_no_way_to_the_engine(shop):
+    give_volume(shop, "/config", is_written=False)
     source, _ = await shop.open()
-    host = shop.sim.world.probes.hosts[source.host.name]
-    host.error = "bind mounts are forbidden"
+    probes = shop.sim.world.probes
+    probes.hosts[source.host.name].error = error = "bind mounts are forbidden"
+    probes.files.broken.add(source.host.name)
     assert await checked(shop) == {"ok", "unknown"}
+    with pytest.raises(RefusedError, match="could not search shop_db"):
+        await shop.start(BACKUP)
+    await lose_endpoints(shop)
     await shop.start(BACKUP)
     done = await shop.result()
-    assert (done.state, "has not checked shop_db" in done.warning, host.error in done.warning) == ("succeeded", 1, 1)
-    for host.error in ("", "bind mounts are forbidden"):
-        with pytest.raises(RefusedError, match="would delete"):
-            await shop.start(BACKUP)
+    assert (done.state, "could not search shop_db" in done.warning, error in done.warning) == ("succeeded", 1, 1)
+
+
+@with_shop
+async def test_a_drain_needs_the_name_of_the_service_unless_its_node_is_down(shop):
+    shop.file["services"] = {"notes": {"image": "web:1", "deploy": shop.db["deploy"]}}
+    await shop.send()
+    await shop.sim.converged(100)
+    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
+    first = shop.node("shop_notes")
+    with pytest.raises(RefusedError, match="--accept-loss shop_notes"):
+        await shop.core.nodes.drain(first.id, "", ANN, force=True)
+    await shop.core.nodes.drain(first.id, "", Caller("ann", accepted_losses=("shop_notes",)), force=True)
+    assert "ContainerKept" not in await shop.problems(120)
+    second = shop.node("shop_notes")
+    assert second is not first
+    with pytest.raises(RefusedError, match="--accept-loss shop_notes"):
+        await shop.core.lifecycle.carry_out("stop", Key.parse("stack/shop"), (), ANN)
+    machine = shop.sim.world.machines[second.host.name]
+    await lose_endpoints(shop)  # so that no group starts the machine again
+    shop.sim.world.stop(machine)
+    await shop.sim.clock.sleep(40)
+    await shop.core.nodes.drain(second.id, "", ANN, force=True)
 
 
 @with_shop
 async def test_a_node_without_an_endpoint_is_read_by_the_job(shop):
     give_volume(shop, "/config", is_written=True)
     await shop.open()
-    await shop.core.commands.free(Key.parse("group/workers"), ANN)
-    await shop.restart()
+    await lose_endpoints(shop)
     with pytest.raises(RefusedError, match="would delete"):
         await shop.start(BACKUP)
 
@@ -125,7 +154,7 @@ async def test_a_covered_volume_is_one_problem_from_its_first_file_to_its_mount(
     assert "VolumeCovered" in await shop.problems(80)
     shop.db["volumes"].append("db-pg:/data/pg")
     shop.file["volumes"]["db-pg"] = {}
-    assert "first save them" in repr(await shop.send(losses=("shop_db",)))
+    assert "volume shop_db-pg gets the files in /data/pg" in repr(await shop.send())
     assert "VolumeCovered" not in await shop.problems(80)
     told = [event.reason for event in shop.core.event_log.since(0) if "anonymous" in event.message]
     assert told == ["NeedsYou", "Resolved"]
@@ -142,19 +171,20 @@ async def watch_notes(shop: Shop, **options: str) -> None:
 
 
 @with_overview
-async def test_a_database_in_a_layer_is_one_problem_across_releases_until_its_rescue(shop):
+async def test_a_database_in_a_layer_is_one_problem_across_releases_until_its_fill(shop):
     shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
     await watch_notes(shop)
     assert "shop_notes loses the database /app/db.sqlite3" in (await shop.problems(90))["UnsavedDatabase"].cause
     assert [ages.unsaved for ages in await shop.core.backup_ages.all()] == [("shop_notes:/app/db.sqlite3",)]
     shop.file["services"]["notes"]["environment"] = {"RELEASE": "2"}
-    await shop.send()
+    await shop.send(losses=("shop_notes",))
     await shop.problems(120)
     await shop.restart()
     assert "UnsavedDatabase" in await shop.problems(80)
     shop.file["services"]["notes"]["volumes"] = ["notes-database:/database"]
     shop.file["volumes"]["notes-database"] = {}
-    await shop.send()
+    [newest] = shop.sim.world.probes.files.running("shop_notes")
+    await shop.send(fills={"shop_notes-database": newest.id})
     assert "UnsavedDatabase" not in await shop.problems(80)
     told = [event.reason for event in shop.core.event_log.since(0) if "db.sqlite3" in event.message]
     assert told == ["NeedsYou", "Resolved"]
@@ -180,7 +210,6 @@ async def test_a_service_can_opt_out_of_the_watch(shop):
 
 @with_shop
 async def test_skep_does_not_stop_a_service_with_a_guarded_database(shop):
-    shop.db["x-skep"] = {"unsaved": "block"}
     source, target = await shop.open()
     shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
     before = tasks(shop)
@@ -189,27 +218,6 @@ async def test_skep_does_not_stop_a_service_with_a_guarded_database(shop):
         lambda: shop.start(MOVE, node=target.id),
         lambda: shop.core.nodes.drain(source.id, "", ANN),
     ):
-        with pytest.raises(RefusedError, match=r"the database /app/db.sqlite3.*docker pause"):
+        with pytest.raises(RefusedError, match=r"the database /app/db.sqlite3.*--accept-loss shop_db"):
             await command()
     assert tasks(shop) == before
-
-
-@with_shop
-async def test_the_pin_of_a_rescue_leads_to_a_copy_that_skep_cannot_see(shop):
-    notes = {"image": "web:1", "deploy": shop.db["deploy"]}
-    shop.file = {"x-skep": {"unsaved": "block"}, "services": {"notes": notes}, "volumes": {"notes-database": {}}}
-    await shop.core.commands.free(Key.parse("group/workers"), ANN)
-    await shop.send()
-    await shop.sim.converged(100)
-    shop.sim.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
-    home = shop.node("shop_notes").host.name
-    await shop.core.volumes.pin(VolumeRequest("other", "ann"), home)  # new volumes now prefer the other worker
-    with pytest.raises(RefusedError, match=f"`skep volume pin shop_notes-database {home}`"):
-        await shop.core.lifecycle.carry_out("stop", Key.parse("workload/shop_notes"), (), ANN)
-    await shop.core.volumes.pin(VolumeRequest("shop_notes-database", "ann"), home)
-    [task] = shop.swarm.services.named("shop_notes").tasks
-    shop.sim.world.probes.copies[task.container_id] = "shop_notes-database"
-    notes["volumes"] = ["notes-database:/database"]
-    await shop.send()
-    await shop.sim.converged(100)
-    assert shop.copies("shop_notes-database") == [home]

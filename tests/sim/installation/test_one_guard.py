@@ -23,7 +23,7 @@ from skep.model.remarks import Severity
 from skep.model.risks import RiskKind, Road
 from skep.planner.stacks.risks import SEVERITIES
 from skep.planner.volumes.database_logins import ACCEPTED
-from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks, losses_in
+from tests.sim.installation.roads import Result, Roads, Stacks, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import DATA, ON_16, ON_17, PGDATA, RENAMED, stack
 
@@ -41,13 +41,19 @@ def with_password(password: str) -> Stacks:
 
 
 def guarded(image: str) -> Stacks:
-    keys: dict[str, Any] = {"x-skep": {"unsaved": "block"}}
-    return stack("", image, **keys)
+    return stack("", image)
+
+
+def break_searches(roads: Roads) -> None:
+    probes = roads.site.world.probes
+    probes.image_volumes["web:1"] = {"/unused": False}
+    for node in roads.site.swarm.nodes.values():
+        probes.hosts[node.host.name].error = "bind mounts are forbidden"
+        probes.files.broken.add(node.host.name)
 
 
 def give_database(roads: Roads) -> None:
     roads.site.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
-    roads.laptop.run(roads.site.sleep(61))  # an earlier look no longer counts
 
 
 @dataclass(frozen=True)
@@ -69,8 +75,8 @@ LOSSES = {
     RiskKind.PATH_CHANGED: Loss(ON_16, stack("", "postgres:16"), "shop_data", "no longer have the data"),
     RiskKind.DATABASE_VERSION: Loss(ON_16, ON_17, "shop_data", "17 cannot read the files of 16"),
     RiskKind.DATABASE_LOGIN: Loss(with_password("old-one"), with_password("new-one"), "shop_web", "ALTER USER"),
-    RiskKind.ANONYMOUS_FILES_LOST: Loss(stack("data:/data", WITH_FILES), DATA, "shop_web", "loses the files in /files"),
-    RiskKind.GUARDED_DATABASE_LOST: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "db.sqlite3", give_database),
+    RiskKind.FILES_LOST: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "db.sqlite3", give_database),
+    RiskKind.FILES_UNSEEN: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "could not search", break_searches),
     RiskKind.SECOND_WRITER: Loss(ON_16, postgres(deploy={"replicas": 2}), "shop_web", "destroys the database"),
     RiskKind.BROKER_RENAMED: Loss(stack(QUEUES), stack(QUEUES, hostname="mq"), "shop_web", 'hostname: "skep-broker"'),
     RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}), "shop", "x-skep.compose can change"),
@@ -78,14 +84,17 @@ LOSSES = {
 ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD}
 """Only a folder shows these. `test_risks.py` and `test_failed_images.py` have them."""
 
+OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
+"""`tests/sim/data/test_fills.py` has these."""
+
 IN_CI = {*zip(LOSSES, cycle(ROADS), cycle(KINDS), strict=False)}
 
 
 def of_kind(kind: str, stacks: Stacks) -> Stacks:
     """The stack with the `x-skep` of its kind. A `compose` of None stands for the opposite of the kind's own."""
-    settings = {"compose": True, "unsaved": "block"} if kind == "added" else {}
+    settings = {"compose": True} if kind == "added" else {}
     if "x-skep" in stacks["shop"]:
-        settings = {"unsaved": "block"} if settings else {"compose": True}
+        settings = {} if settings else {"compose": True}
     file = {key: value for key, value in stacks["shop"].items() if key != "x-skep"}
     return {"shop": file | ({"x-skep": settings} if settings else {})}
 
@@ -136,7 +145,11 @@ def generation(roads: Roads) -> int:
 
 
 def test_the_table_has_each_blocking_risk() -> None:
-    assert {kind for kind, severity in SEVERITIES.items() if severity is Severity.BLOCKED} == {*LOSSES, *ELSEWHERE}
+    assert {kind for kind, severity in SEVERITIES.items() if severity is Severity.BLOCKED} == {
+        *LOSSES,
+        *ELSEWHERE,
+        *OF_FILLS,
+    }
 
 
 @pytest.mark.parametrize(

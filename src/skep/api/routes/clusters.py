@@ -77,11 +77,11 @@ def nodes_router(nodes: Nodes) -> APIRouter:
     @router.post("/{name}/drain", response_model=change, operation_id="drain_node", responses=with_body)
     async def drain(name: str, request: Request, body: DrainBody | None = None) -> NodeChangeView:
         """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
-        body = body or DrainBody()
+        body = body or DrainBody(accept_loss=[])
         return await nodes.drain(
             name,
             body.cluster,
-            caller(request, body.why),
+            caller(request, body.why, losses=body.accept_loss),
             force=body.force,
             dry_run=body.dry_run,
             move_data=body.move_data,

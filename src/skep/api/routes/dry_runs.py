@@ -4,7 +4,7 @@ from typing import Literal
 
 from fastapi import APIRouter
 
-from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute
+from skep.api.bodies import AcceptLossQuery, IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.dry_runs import DryRuns
@@ -29,11 +29,16 @@ def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
 
     @router.post("/{name}/delete/plan", response_model=list_schema(PlanView), operation_id=f"plan_{kind}_delete")
     async def delete(
-        name: str, cascade: bool = False, dissolve: bool = False, if_generation: IfGenerationQuery = None
+        name: str,
+        cascade: bool = False,
+        dissolve: bool = False,
+        if_generation: IfGenerationQuery = None,
+        accept_loss: AcceptLossQuery = (),
     ) -> tuple[PlanView, ...]:
         """Preview a deletion without changing anything."""
         return await dry_runs.of_command(
-            Key(kind, name), DryRun("delete", if_generation, cascade=cascade, dissolve=dissolve)
+            Key(kind, name),
+            DryRun("delete", if_generation, cascade=cascade, dissolve=dissolve, accepted_losses=accept_loss),
         )
 
     @router.post(
@@ -41,7 +46,8 @@ def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:
     )
     async def rollback(name: str, body: RollbackBody) -> PlanView:
         """Preview a rollback without changing anything."""
-        return await plan(name, DryRun("rollback", body.if_generation, to=body.to))
+        request = DryRun("rollback", body.if_generation, to=body.to, accepted_losses=tuple(body.accept_loss))
+        return await plan(name, request)
 
     if kind is not Kind.STACK:
 

@@ -1,6 +1,7 @@
 """The routes that take spec files."""
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Annotated
 
 from fastapi import APIRouter, Query, Request
@@ -33,33 +34,13 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await parser.read(_texts(body.files))
         generations = {required.key: required.generation for required in body.if_generations}
-        options = ApplyOptions(
-            _kind(body.kind),
-            body.adopt,
-            body.resolve,
-            body.registry_auth,
-            generations,
-            marks=body.marks,
-            no_backup=body.no_backup,
-            sender=body.sender.parsed() if body.sender else None,
-            accepted_losses=tuple(body.accept_loss),
-        )
+        options = replace(_options(body), if_generations=generations, marks=body.marks)
         return await commands.apply(files, caller(request, body.why, body.if_generation), options)
 
     @router.post("/plan", response_model=list_schema(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
-        options = ApplyOptions(
-            _kind(body.kind),
-            body.adopt,
-            body.resolve,
-            logins=body.registry_auth,
-            cached_images=body.cached_images,
-            new_repositories=tuple(body.new_repositories),
-            no_backup=body.no_backup,
-            sender=body.sender.parsed() if body.sender else None,
-            accepted_losses=tuple(body.accept_loss),
-            is_dry_run=not body.deploy_follows,
-        )
+        options = replace(_options(body), cached_images=body.cached_images, deploy_follows=body.deploy_follows)
+        options = replace(options, new_repositories=tuple(body.new_repositories))
         return await dry_runs.plan(await parser.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
@@ -70,7 +51,7 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
     async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
         check_orphan(body.orphan, cascade=body.cascade, dissolve=body.dissolve)
         files = await parser.read(_texts(body.files))
-        by = caller(request, body.why, body.if_generation)
+        by = caller(request, body.why, body.if_generation, body.accept_loss)
         if body.orphan:
             return await commands.free_files(files, by)
         return await commands.delete_files(files, by, cascade=body.cascade, dissolve=body.dissolve)
@@ -81,9 +62,24 @@ def files_router(commands: Commands, dry_runs: DryRuns, parser: FileParser) -> A
         if body.orphan:
             raise InvalidError([Fault("has no plan, because it removes nothing", "orphan")])
         request = DryRun("delete", body.if_generation, cascade=body.cascade, dissolve=body.dissolve)
+        request = replace(request, accepted_losses=tuple(body.accept_loss))
         return await dry_runs.of_delete(await parser.read(_texts(body.files)), request)
 
     return router
+
+
+def _options(body: ApplyBody | PlanBody) -> ApplyOptions:
+    """The options that an apply and its plan share."""
+    return ApplyOptions(
+        _kind(body.kind),
+        body.adopt,
+        body.resolve,
+        body.registry_auth,
+        no_backup=body.no_backup,
+        sender=body.sender.parsed() if body.sender else None,
+        accepted_losses=tuple(body.accept_loss),
+        fills=body.fill,
+    )
 
 
 def _texts(files: Iterable[FileBody]) -> list[tuple[str, str]]:

@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from pydantic import Field
 
-from skep.api.bodies import IfGeneration, StrictRoute, Why
+from skep.api.bodies import AcceptLoss, IfGeneration, StrictRoute, Why
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
 from skep.api.schemas import Body, list_schema
@@ -27,6 +27,7 @@ _DESCRIPTIONS: dict[Verb, str] = {
 class LifecycleBody(Body):
     """A request to restart, stop or start a workload. why and ifGeneration work as in apply."""
 
+    accept_loss: AcceptLoss
     why: Why = ""
     if_generation: IfGeneration = None
 
@@ -49,11 +50,11 @@ def lifecycle_router(lifecycle: Lifecycle, kind: Kind) -> APIRouter:
 
     def add_routes(verb: Verb) -> None:
         async def act(name: str, body: LifecycleBody, request: Request) -> tuple[ChangeView, ...]:
-            by = caller(request, body.why, body.if_generation)
+            by = caller(request, body.why, body.if_generation, body.accept_loss)
             return await lifecycle.carry_out(verb, Key(kind, name), _services(body), by)
 
         async def plan(name: str, body: LifecycleBody) -> tuple[PlanView, ...]:
-            return await lifecycle.plan(verb, Key(kind, name), _services(body), body.if_generation)
+            return await lifecycle.plan(verb, Key(kind, name), _services(body), body.if_generation, body.accept_loss)
 
         # FastAPI takes the body's schema from the signature, so stacks need functions of their own.
         async def act_on_stack(name: str, body: StackLifecycleBody, request: Request) -> tuple[ChangeView, ...]:

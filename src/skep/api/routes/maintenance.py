@@ -5,7 +5,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Request
 from pydantic import Field
 
-from skep.api.bodies import StrictRoute, Why
+from skep.api.bodies import AcceptLoss, StrictRoute, Why
 from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller, who
@@ -37,6 +37,7 @@ class MaintainBody(Body):
     reboot_timeout_s: Limit = REBOOT_S
     nodes: Names = Field(default_factory=list)
     ignore: Names = Field(default_factory=list)
+    accept_loss: AcceptLoss
     force: bool = False
     why: Why = ""
 
@@ -46,7 +47,16 @@ class MaintainBody(Body):
         if fault:
             raise InvalidError([Fault(fault, "run")])
         work = Work(self.run, self.reboot, self.timeout_s, self.reboot_timeout_s)
-        return RoundRequest(cluster, work, who(request), self.why, tuple(self.nodes), tuple(self.ignore), self.force)
+        return RoundRequest(
+            cluster,
+            work,
+            who(request),
+            self.why,
+            tuple(self.nodes),
+            tuple(self.ignore),
+            self.force,
+            losses=tuple(self.accept_loss),
+        )
 
 
 class ResumeRoundBody(Body):
@@ -57,6 +67,7 @@ class ResumeRoundBody(Body):
     """
 
     ignore: Names = Field(default_factory=list)
+    accept_loss: AcceptLoss
     force: bool = False
     why: Why = ""
 
@@ -98,8 +109,9 @@ def maintenance_router(rounds: Rounds) -> APIRouter:
     @router.post(f"{path}/resume", operation_id="resume_maintenance", **changes)
     async def resume_maintenance(name: ClusterName, request: Request, body: ResumeRoundBody | None = None) -> Round:
         """Continue a stopped round. A command that has failed runs again."""
-        body = body or ResumeRoundBody()
-        return await rounds.resume(name, caller(request, body.why), body.ignore, force=body.force)
+        body = body or ResumeRoundBody(accept_loss=[])
+        by = caller(request, body.why, losses=body.accept_loss)
+        return await rounds.resume(name, by, body.ignore, force=body.force)
 
     @router.post(f"{path}/cancel", operation_id="cancel_maintenance", **changes)
     async def cancel_maintenance(name: ClusterName, request: Request, body: CancelRoundBody | None = None) -> Round:

@@ -4,7 +4,7 @@ from dataclasses import fields
 
 from fastapi import APIRouter, Request, Response
 
-from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, Why, check_orphan
+from skep.api.bodies import AcceptLossQuery, IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, Why, check_orphan
 from skep.api.errors import COMMON_ERRORS, json_line, problems
 from skep.api.listing import Listing
 from skep.api.requests import caller, may_change
@@ -67,13 +67,14 @@ def changing_router(commands: Commands, kind: Kind) -> APIRouter:
         dissolve: bool = False,
         why: Why = "",
         if_generation: IfGenerationQuery = None,
+        accept_loss: AcceptLossQuery = (),
     ) -> tuple[ChangeView, ...]:
         """Delete the object. cascade: also delete its dependents. orphan: leave its members running; cannot be combined
         with cascade. dissolve: let the hosts of a managers' group leave their Swarm, which ends it. if_generation:
         delete only if the object is at this generation."""
         check_orphan(orphan, cascade=cascade, dissolve=dissolve)
         key = Key(kind, name)
-        by = caller(request, why, if_generation)
+        by = caller(request, why, if_generation, accept_loss)
         if orphan:
             return (await commands.free(key, by),)
         return await commands.delete(key, by, cascade=cascade, dissolve=dissolve)
@@ -82,12 +83,13 @@ def changing_router(commands: Commands, kind: Kind) -> APIRouter:
 
         @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
         async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
-            by = caller(request, body.why, body.if_generation)
-            return await commands.scale(Key(kind, name), body.count, by, body.accept_loss)
+            by = caller(request, body.why, body.if_generation, body.accept_loss)
+            return await commands.scale(Key(kind, name), body.count, by)
 
     @router.post("/{name}/rollback", response_model=change, operation_id=f"rollback_{kind}", responses=with_body)
     async def rollback(name: str, body: RollbackBody, request: Request) -> ChangeView:
-        return await commands.rollback(Key(kind, name), body.to, caller(request, body.why, body.if_generation))
+        by = caller(request, body.why, body.if_generation, body.accept_loss)
+        return await commands.rollback(Key(kind, name), body.to, by)
 
     @router.post("/{name}/pause", response_model=change, operation_id=f"pause_{kind}")
     async def pause(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:

@@ -72,7 +72,7 @@ def service_changes_router(changes: ServiceChanges, commands: Commands, dry_runs
     async def plan(name: str, body: StackChangeBody) -> PlanView:
         """Preview the change without storing anything."""
         file, generation = await changes.file(name, body.changes())
-        options = replace(body.options(), cached_images=body.cached_images, is_dry_run=True)
+        options = replace(body.options(), cached_images=body.cached_images)
         (planned,) = await dry_runs.plan([file], options)
         return replace(planned, generation=generation, changed=(), fields=(), positions=())
 

@@ -14,7 +14,17 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from pydantic import Field
 
-from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, AcceptLoss, FileBody, IfGeneration, Mark, StrictRoute, Why
+from skep.api.bodies import (
+    FILE_NAME_MAX,
+    FILES_MAX,
+    AcceptLoss,
+    FileBody,
+    FillChoices,
+    IfGeneration,
+    Mark,
+    StrictRoute,
+    Why,
+)
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
 from skep.api.routes.logs import LOG_STREAM, Grep, Since, Tail, log_options, log_response
@@ -83,9 +93,10 @@ class StackPlanBody(Body):
     compose: bool = False
     defaults: DefaultsName = ""
     accept_loss: AcceptLoss
+    fill: FillChoices
 
     def options(self) -> ApplyOptions:
-        return ApplyOptions(Kind.STACK, self.adopt, accepted_losses=tuple(self.accept_loss))
+        return ApplyOptions(Kind.STACK, self.adopt, accepted_losses=tuple(self.accept_loss), fills=self.fill)
 
 
 class StackDeployBody(StackPlanBody):
@@ -161,7 +172,7 @@ def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semapho
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
         """Preview a deploy without changing anything."""
         file, stack = await read(name, body)
-        options = replace(body.options(), cached_images=body.cached_images, is_dry_run=True)
+        options = replace(body.options(), cached_images=body.cached_images)
         with _located_errors(stack):
             (planned,) = await dry_runs.plan([file], options)
         positions = _changed_positions(stack, planned.stack) if planned.stack else ()

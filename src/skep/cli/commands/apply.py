@@ -5,7 +5,7 @@ import os
 from typing import Any
 
 from skep.cli.api_requests import with_reason
-from skep.cli.changes import report_changes, report_plans
+from skep.cli.changes import report_changes, report_dry_run
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, ServerRefusalError
 from skep.cli.responses import ChangeView, PlanView
@@ -21,6 +21,7 @@ def apply(
     adopt: bool,
     resolve: bool,
     losses: tuple[str, ...],
+    fills: tuple[tuple[str, str], ...],
     dry_run: bool,
     if_generation: int | None,
     why: str,
@@ -44,7 +45,7 @@ def apply(
       skep apply -f stack.yml --stack shop --adopt
     """
     files = read_specs(names, StackFlags(**stack_flags), client=client)
-    body = {"files": files, "resolve": resolve, "acceptLoss": losses}
+    body = {"files": files, "resolve": resolve, "acceptLoss": losses, "fill": dict(fills)}
     apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
 
 
@@ -75,6 +76,7 @@ def delete(
     cascade: bool,
     orphan: bool,
     dissolve: bool,
+    losses: tuple[str, ...],
     dry_run: bool,
     if_generation: int | None,
     why: str,
@@ -102,10 +104,11 @@ def delete(
         "cascade": cascade,
         "orphan": orphan,
         "dissolve": dissolve,
+        "acceptLoss": losses,
     }
     if dry_run:
         plans = client.post("/v1/delete/plan", with_reason(body, why, if_generation), returns=list[PlanView])
-        report_plans(plans, form, NOTHING_TO_DELETE)
+        report_dry_run(plans, form, NOTHING_TO_DELETE)
         return
     changes = client.post("/v1/delete", with_reason(body, why, if_generation), returns=list[ChangeView])
     report_changes(client, changes, wait, timeout_s, form, NOTHING_TO_DELETE)
@@ -166,6 +169,7 @@ def submit(
     adopt: bool,
     resolve: bool,
     losses: tuple[str, ...],
+    fills: tuple[tuple[str, str], ...],
     if_generation: int | None,
     why: str,
     wait: bool,
@@ -196,7 +200,7 @@ def submit(
     else:
         files = [{"name": COMMAND_LINE, "text": _spec(source, image, count, cluster, environment, ports)}]
     try:
-        body = {"files": files, "kind": "workload", "resolve": resolve, "acceptLoss": losses}
+        body = {"files": files, "kind": "workload", "resolve": resolve, "acceptLoss": losses, "fill": dict(fills)}
         apply_files(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form)
     except ServerRefusalError as error:
         raise CommandError(with_option_names(str(error))) from error

@@ -61,6 +61,7 @@ def install(
     empty: Sequence[str],
     no_backup: bool,
     losses: Sequence[str],
+    fills: Sequence[tuple[str, str]],
     any_version: bool,
     images: RebuildImages | None,
     rollback_on_failure: bool,
@@ -101,15 +102,16 @@ def install(
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version, "--images": images})
     _exclude_restore(allowed, {"--pull": pull, "--new-defaults": allowed.new_defaults})
     allowed = _take_new_defaults(folder, allowed)
-    secrets = Secrets.unlock(folder)
-    settings, exchange = _read(secrets, allowed, builds=build, checks_commits=confirmed and not any_commit)
-    images = images or ("folder" if build else None)
+    settings, exchange = _read(
+        Secrets.unlock(folder), allowed, builds=build, checks_commits=confirmed and not any_commit
+    )
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
     options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build, has_source=bool(settings.source))
-    options = replace(options, losses=losses, is_dry_run=dry_run)
+    options = replace(options, losses=losses, fills=fills, is_dry_run=dry_run)
     leader = replace(_leader(exchange, settings, terminal, allowed, program, options), is_short=is_short)
     if allowed.restore:
+        images = images or ("folder" if build else None)
         leader.rebuilder = _rebuilder(settings, leader.stacks, terminal, empty, at_s, any_version, images)
     _install(exchange, leader, terminal, program, allowed, is_dry=dry_run, verbose=verbose)
 

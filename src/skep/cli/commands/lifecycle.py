@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 from skep.cli.api_requests import path_of, with_reason
-from skep.cli.changes import report_changes, report_plans
+from skep.cli.changes import report_changes, report_dry_run
 from skep.cli.client import Client
 from skep.cli.commands.runs import wait_for_runs
 from skep.cli.output import flush
@@ -98,11 +98,13 @@ def _send(
     timeout_s: float,
     form: str,
     selected: tuple[str, ...] = (),
+    losses: tuple[str, ...] = (),
 ) -> None:
     """Plan or request a restart, stop or start. The wait for a stop also waits for the workloads' active runs."""
-    body = with_reason({"services": list(selected)} if selected else {}, why, if_generation)
+    fields = {"services": list(selected), "acceptLoss": list(losses)}
+    body = with_reason({name: value for name, value in fields.items() if value}, why, if_generation)
     if dry_run:
-        report_plans(client.post(f"{path}/{verb}/plan", body, returns=list[PlanView]), form)
+        report_dry_run(client.post(f"{path}/{verb}/plan", body, returns=list[PlanView]), form)
         _name_pending_changes(client, verb, path)
         return
     changes = client.post(f"{path}/{verb}", body, returns=list[ChangeView])

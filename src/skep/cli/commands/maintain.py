@@ -29,12 +29,13 @@ _FLAGS = {
     "reboot_timeout_s": "--reboot-timeout",
     "dry_run": "--dry-run",
     "ignore": "--ignore",
+    "losses": "--accept-loss",
     "force": "--force",
     "why": "--why",
     "resume": "--resume",
     "cancel": "--cancel",
 }
-_TAKES = {"resume": {"resume", "ignore", "force", "why"}, "cancel": {"cancel", "force", "why"}}
+_TAKES = {"resume": {"resume", "ignore", "losses", "force", "why"}, "cancel": {"cancel", "force", "why"}}
 """The options that --resume and --cancel accept."""
 
 
@@ -48,6 +49,7 @@ class _Options(TypedDict):
     reboot_timeout_s: float | None
     dry_run: bool
     ignore: tuple[str, ...]
+    losses: tuple[str, ...]
     force: bool
     why: str
     resume: bool
@@ -84,7 +86,8 @@ def maintain(
     if action == "start":
         round = _start(client, path, options, form)
     elif action:
-        body = {key: value for key, value in options.items() if key in _TAKES[action] - {action}}
+        given = _TAKES[action] - {action}
+        body = {"acceptLoss" if key == "losses" else key: value for key, value in options.items() if key in given}
         round = client.post(f"{path}/{action}", body, returns=Round)
     else:
         round = client.get(path, returns=Round)
@@ -126,6 +129,7 @@ def _start(client: Client, path: str, options: _Options, form: str) -> Round | N
         key: value for key, value in options.items() if key in ("run", "reboot", "nodes", "ignore", "force", "why")
     }
     fields |= {"timeoutSeconds": options["timeout_s"], "rebootTimeoutSeconds": options["reboot_timeout_s"]}
+    fields |= {"acceptLoss": options["losses"]}
     body = {key: value for key, value in fields.items() if value is not None}
     client.announces_waits = False  # a healthy server needs seconds for its logins
     plan = client.post(f"{path}/plan", body, PLAN_S, returns=RoundPlan)

@@ -2,6 +2,7 @@
 
 import math
 import time
+from collections.abc import Sequence
 from http import HTTPStatus
 from itertools import chain
 
@@ -50,6 +51,7 @@ def drain(
     why: str,
     dry_run: bool,
     force: bool,
+    losses: tuple[str, ...],
     move_data: bool,
     repository: str,
     detach: bool,
@@ -75,7 +77,7 @@ def drain(
       skep drain 10.20.0.12 --cluster production --timeout 5m
     """
     check_detach(detach, wait)
-    body = {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
+    body = {"cluster": cluster, "why": why, "force": force, "acceptLoss": losses, "dryRun": dry_run}
     change = _request_drain(client, name, body, repository, move_data=move_data)
     node = change["node"]
     effects = change["effects"]
@@ -84,10 +86,7 @@ def drain(
         _show_plan(change)
     if dry_run:
         emit(change, form, lambda: [("" if effects else f"No replicas run on {name}. ") + "Nothing was changed."])
-        if not force and any(effect["needsForce"] for effect in effects):
-            flush()
-            flags = "--move-data or --force" if any(effect.get("pinned") for effect in effects) else "--force"
-            raise CommandError(f"draining node {name} needs {flags}")
+        _refuse_harm(name, effects, force=force)
     elif detach and node["availability"] == "draining":
         emit(change, form, lambda: [f"Node {name} is draining. To see its progress, run: skep node ls"])
     else:
@@ -124,6 +123,16 @@ def _path(name: str, action: str) -> str:
     if not name or "/" in name:
         raise CommandError(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
     return f"/v1/nodes/{quoted(name)}/{action}"
+
+
+def _refuse_harm(name: str, effects: Sequence[DrainEffectView], *, force: bool) -> None:
+    """Raise CommandError if the server would refuse a drain with these effects."""
+    flush()
+    if losing := [f"--accept-loss {effect['service']}" for effect in effects if effect["losesFiles"]]:
+        raise CommandError(f"draining node {name} would delete data. To accept that, add {plain(' '.join(losing))}")
+    if not force and any(effect["needsForce"] for effect in effects):
+        flags = "--move-data or --force" if any(effect["pinned"] for effect in effects) else "--force"
+        raise CommandError(f"draining node {name} needs {flags}")
 
 
 def _request_drain(

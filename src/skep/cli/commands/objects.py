@@ -1,8 +1,8 @@
 """The commands that groups, workloads and stacks share. Their docstrings are templates for the help."""
 
 from skep.cli import tables
-from skep.cli.api_requests import path_of, with_query, with_reason
-from skep.cli.changes import refuse_blocks, report_changes, report_plans
+from skep.cli.api_requests import loss_query, path_of, with_query, with_reason
+from skep.cli.changes import report_changes, report_dry_run, report_plans
 from skep.cli.client import Client
 from skep.cli.commands.stacks import name_unmanaged
 from skep.cli.describe import description, failure_output, fetch_advice
@@ -81,9 +81,7 @@ def scale(
     path = path_of(kind, name) + "/scale"
     body = with_reason({"count": count, "acceptLoss": losses}, why, if_generation)
     if dry_run:
-        planned = client.post(f"{path}/plan", body, returns=PlanView)
-        report_plans([planned], form)
-        refuse_blocks([planned])
+        report_dry_run([client.post(f"{path}/plan", body, returns=PlanView)], form)
     else:
         report_changes(client, [client.post(path, body, returns=ChangeView)], wait, timeout_s, form, count=True)
 
@@ -162,6 +160,7 @@ def rollback(
     wait: bool,
     timeout_s: float,
     form: str,
+    losses: tuple[str, ...] = (),
 ) -> None:
     """Roll a {kind} back to an earlier revision.
 
@@ -175,9 +174,9 @@ def rollback(
       skep {kind} {command} {name} --to 3 --why "revision 4 loses orders"
     """
     path = path_of(kind, name) + "/rollback"
-    body = with_reason({} if to is None else {"to": to}, why, if_generation)
+    body = with_reason({"to": to, "acceptLoss": losses}, why, if_generation)
     if dry_run:
-        report_plans([client.post(f"{path}/plan", body, returns=PlanView)], form)
+        report_dry_run([client.post(f"{path}/plan", body, returns=PlanView)], form)
     else:
         report_changes(client, [client.post(path, body, returns=ChangeView)], wait, timeout_s, form)
 
@@ -200,6 +199,7 @@ def delete(
     kind: str,
     name: str,
     cascade: bool,
+    losses: tuple[str, ...],
     dry_run: bool,
     if_generation: int | None,
     why: str,
@@ -215,10 +215,10 @@ def delete(
       skep {kind} {command} {name} --wait
     """
     condition = "" if if_generation is None else f"if_generation={if_generation}"
-    switches = ("cascade=true" if cascade else "", "dissolve=true" if dissolve else "")
+    switches = ("cascade=true" if cascade else "", "dissolve=true" if dissolve else "", loss_query(losses))
     if dry_run:
         path = with_query(f"{path_of(kind, name)}/delete/plan", "", *switches, condition)
-        report_plans(client.post(path, {}, returns=list[PlanView]), form)
+        report_dry_run(client.post(path, {}, returns=list[PlanView]), form)
     else:
         changes = client.delete(with_query(path_of(kind, name), why, *switches, condition), returns=list[ChangeView])
         report_changes(client, changes, wait, timeout_s, form)

@@ -46,6 +46,7 @@ def deploy(
     adopt: bool,
     no_backup: bool,
     losses: tuple[str, ...],
+    fills: tuple[tuple[str, str], ...],
     dry_run: bool,
     quiet: bool,
     detach: bool,
@@ -71,7 +72,7 @@ def deploy(
     """
     check_detach(detach, wait)
     file = read_stack(split_commas(names), StackFlags(name, **flags), client=client)
-    body: dict[str, object] = {"files": [file], "noBackup": no_backup, "acceptLoss": losses}
+    body: dict[str, object] = {"files": [file], "noBackup": no_backup, "acceptLoss": losses, "fill": dict(fills)}
     if with_registry_auth:
         stack: _StackDocument = json.loads(file["text"])
         body["registryAuth"] = {stack["Name"]: _logins(stack)}

@@ -3,8 +3,8 @@
 from typing import Any
 
 from skep.cli import stack_tables, tables
-from skep.cli.api_requests import path_of, quoted, with_query, with_reason
-from skep.cli.changes import report_changes, report_plans
+from skep.cli.api_requests import loss_query, path_of, quoted, with_query, with_reason
+from skep.cli.changes import report_changes, report_dry_run
 from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.describe import fetch_advice, head, volumes_of
@@ -181,6 +181,7 @@ def rollback(
     client: Client,
     name: str,
     to: int | None,
+    losses: tuple[str, ...],
     dry_run: bool,
     quiet: bool,
     if_generation: int | None,
@@ -201,9 +202,9 @@ def rollback(
       skep stack rollback shop --to 3 --why "generation 4 loses orders"
     """
     path = path_of("stack", name) + "/rollback"
-    body = with_reason({} if to is None else {"to": to}, why, if_generation)
+    body = with_reason({"to": to, "acceptLoss": losses}, why, if_generation)
     if dry_run:
-        report_plans([client.post(f"{path}/plan", body, FILES_TIMEOUT_S, returns=PlanView)], form)
+        report_dry_run([client.post(f"{path}/plan", body, FILES_TIMEOUT_S, returns=PlanView)], form)
     else:
         change = client.post(path, body, FILES_TIMEOUT_S, returns=ChangeView)
         report_changes(client, [change], wait, timeout_s, form, quiet=quiet)
@@ -212,6 +213,7 @@ def rollback(
 def rm(
     client: Client,
     names: tuple[str, ...],
+    losses: tuple[str, ...],
     dry_run: bool,
     if_generation: int | None,
     why: str,
@@ -237,15 +239,17 @@ def rm(
     condition = "" if if_generation is None else f"if_generation={if_generation}"
     paths = dict.fromkeys(path_of("stack", name) for name in names)
     if dry_run:
-        report_plans([_plan_removal(client, path, condition) for path in paths], form)
+        report_dry_run([_plan_removal(client, path, condition, loss_query(losses)) for path in paths], form)
         return
     changes: list[ChangeView] = []
     errors = []
     for path in paths:
         try:
-            summary = None if form in {"json", "yaml"} else _removal_lines(client, path)
-            deleted = client.delete(with_query(path, why, condition), returns=list[ChangeView])
-            changes += deleted if summary is None else [{**change, "changed": summary} for change in deleted]
+            summary = None if form in {"json", "yaml"} else _removal_lines(client, path, losses)
+            deleted = client.delete(with_query(path, why, condition, loss_query(losses)), returns=list[ChangeView])
+            changes += (
+                deleted if summary is None else [{**change, "changed": summary, "notes": []} for change in deleted]
+            )
         except ServerRefusalError as refusal:
             errors.append(str(refusal))
     if changes:
@@ -254,12 +258,12 @@ def rm(
         raise CommandError("\n".join(errors))
 
 
-def _plan_removal(client: Client, path: str, condition: str = "") -> PlanView:
-    return client.post(with_query(f"{path}/delete/plan", "", condition), {}, returns=list[PlanView])[0]
+def _plan_removal(client: Client, path: str, *query: str) -> PlanView:
+    return client.post(with_query(f"{path}/delete/plan", "", *query), {}, returns=list[PlanView])[0]
 
 
-def _removal_lines(client: Client, path: str) -> list[str]:
-    plan = _plan_removal(client, path)["stack"]
+def _removal_lines(client: Client, path: str, losses: tuple[str, ...]) -> list[str]:
+    plan = _plan_removal(client, path, loss_query(losses))["stack"]
     if plan is None:
         return []
     return [*(f"removes service {service['name']}" for service in plan["services"]), *plan["notes"]]

@@ -61,6 +61,7 @@ async def _read_and_deploy(
     verbose: bool,
     any_commit: bool,
     losses: Sequence[str],
+    fills: Sequence[tuple[str, str]],
     **flags: bool,
 ) -> None:
     """Deploy the folder as it is now. Scripts, builds and the API share the logins of `ssh`."""
@@ -69,7 +70,7 @@ async def _read_and_deploy(
     settings = _deployable_settings(secrets)
     skipped = other_stacks(folder, names)
     options = replace(_options(**flags), named=names, skipped=skipped, is_short=is_brief(verbose=verbose))
-    options = replace(options, losses=losses, is_dry_run=dry_run)
+    options = replace(options, losses=losses, fills=fills, is_dry_run=dry_run)
     if options.builds_again:
         options = replace(options, is_outdated=partial(is_outdated, secrets))
     exchange = exchange_for(secrets, settings, options, checks_commits=confirmed and not any_commit)

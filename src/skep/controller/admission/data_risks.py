@@ -1,26 +1,27 @@
-"""Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and anonymous volumes."""
+"""Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and unsaved data."""
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.controller.admission.database_logins import DatabaseLogins
 from skep.controller.admission.database_versions import DatabaseChange, DatabaseVersions
 from skep.controller.admission.volume_checks import READ_S
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
-from skep.controller.node_facts.mounts import RealMounts, may_have_data
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.unsaved.guard import Release, UnsavedGuard
 from skep.controller.volume_pins import Pins
-from skep.model.engine import Node
+from skep.model.engine import Node, Service
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
-from skep.model.risks import FolderVolumes, Risk, RiskKind
+from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local
+from skep.model.views import ApplyOptions
+from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local, kept_volumes
+from skep.planner.unsaved.settlements import Verdict
 from skep.planner.volumes.database_moves import database_moves
-from skep.planner.volumes.real_mounts import file_risks
 from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
 from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
@@ -35,30 +36,54 @@ class DataRisks:
     observations: Observations
     clusters: ClusterRegistry
     pins: Pins
-    mounts: RealMounts
+    unsaved: UnsavedGuard
     versions: DatabaseVersions
     logins: DatabaseLogins
 
     async def of_workload(self, spec: WorkloadSpec) -> list[Risk]:
-        """The risks of a request that creates, changes or scales a single workload."""
+        """The risks of a request that creates, changes or scales a single workload, apart from `of_containers`."""
         stored = await self.catalog.get(spec.key)
         if stored and stored.spec == to_json(spec):
             return []
         cluster = self.observations.made_in(spec.key) if stored else None
         if not cluster:
             return [*second_writer_risks(spec, None)]
-        report = await self.mounts.for_request(cluster, {spec.name}, wanted=may_have_data)
         before = next((old for old in await self.pins.declared(cluster) if old.name == spec.name), None)
         logins = await self.logins.refused([spec], [before] if before else [], {})
         moves = [*database_moves(before, spec)] if before else []
         return [
             *(change.risk for change in logins),
-            *file_risks(report, spec, is_replaced=False),
             *await self.versions.risks(DatabaseChange(cluster, [spec])),
             *second_writer_risks(spec, before),
             *(move.risk(spec) for move in moves),
             *(await self.unmounts(cluster, before, spec, {move.mount.source for move in moves}) if before else ()),
         ]
+
+    async def of_containers(
+        self, spec: WorkloadSpec, options: ApplyOptions | None, *, ends_containers: bool, is_rollback: bool = False
+    ) -> Verdict:
+        """The risks to the unsaved data of a single workload. Only an apply, which has `options`, can begin a fill."""
+        cluster = self.observations.made_in(spec.key)
+        if not (cluster and ends_containers):
+            return Verdict()
+
+        async def replaced() -> list[str]:
+            return [spec.name]
+
+        release = Release(cluster, [spec], [spec.name], replaced, is_rollback=is_rollback)
+        if options and options.road is Road.SUBMIT:
+            release = replace(release, searches=False)
+        elif options and kept_volumes(spec):
+            release = replace(release, live=await self._services(cluster), choices=options.fills)
+        return await self.unsaved.of_release(release)
+
+    async def _services(self, cluster: str) -> dict[str, Service] | None:
+        """The services by name. None for plain Engines, and for a Swarm that does not respond."""
+        try:
+            async with asyncio.timeout(READ_S):
+                return {service.name: service for service in await (await self.clusters.manager(cluster)).services()}
+        except (NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError, TimeoutError):
+            return None
 
     # --- Empty volumes
 

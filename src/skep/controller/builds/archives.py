@@ -12,7 +12,7 @@ from random import Random
 
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.builds.copies import EngineOf
-from skep.controller.builds.streams import load_checked, pipe
+from skep.controller.builds.streams import load_checked
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.model import restic
@@ -24,6 +24,7 @@ from skep.model.json import JsonObject
 from skep.model.restic import Cause, JobFailure, Listing, Order, Outcome
 from skep.model.saved_builds import SavedBuild, SavedRelease
 from skep.model.sizes import size_text
+from skep.piping import pipe
 from skep.planner.backups.saved_builds import layers_digest
 from skep.ports import Clock, Engine
 
@@ -133,7 +134,7 @@ class BuildArchives:
         engine = await self._engine_of(cluster, node)
         async with self._scratch(cluster, engine) as scratch:
             await self._run(cluster, node, repository, restic.FetchBuild(scratch, saved), COPY_S)
-            await load_checked(engine.get_files(scratch, _PATH), engine, saved.images, saved.layers)
+            await load_checked(engine.get_files(scratch, f"{_PATH}/."), engine, saved.images, saved.layers)
 
     async def read(self, cluster: str, node: Node, repository: str, saved: SavedBuild) -> None:
         """Read and verify every byte of a snapshot."""

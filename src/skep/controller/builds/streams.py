@@ -1,32 +1,12 @@
 """Streams the archive of an image from one call of an engine into another, without holding it in memory."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 
 from skep.model.errors import RejectedError, SkepError, StaleTermError
+from skep.piping import pipe
 from skep.planner.backups.saved_builds import layers_digest
 from skep.ports import Engine
-
-
-async def pipe(source: AsyncIterator[bytes], sink: Callable[[AsyncIterator[bytes]], Awaitable[None]]) -> None:
-    """Feed the source to the sink. An error of the source is raised, even if the sink accepts the shorter stream."""
-    source_errors: list[SkepError] = []
-
-    async def chunks() -> AsyncIterator[bytes]:
-        try:
-            async for chunk in source:
-                yield chunk
-        except SkepError as error:
-            source_errors.append(error)  # the sink would blame its own engine
-            raise
-
-    try:
-        await sink(chunks())
-    except SkepError as error:
-        if isinstance(error, StaleTermError) or not source_errors:
-            raise
-    if source_errors:
-        raise source_errors[0]
 
 
 async def load_checked(archive: AsyncIterator[bytes], engine: Engine, builds: Collection[str], layers: str) -> None:

@@ -4,13 +4,13 @@ A command validates the change, stores it, records an event and wakes the object
 for the reconciler to carry the change out. Where kinds of objects differ, it asks their handler in `kinds/`.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 
 from skep.controller.admission.volume_checks import with_notes
-from skep.controller.commands.deletion import keys_in, to_delete
+from skep.controller.commands.deletion import judge_removals, keys_in, to_delete
 from skep.controller.commands.intake import Admitted, Intake
 from skep.controller.commands.lifecycle import restarted
 from skep.controller.commands.writer import WRITE_ATTEMPTS, SpecWriter, changed_too_often
@@ -21,11 +21,12 @@ from skep.controller.repository.revisions import begin, is_paused_by_user, stopp
 from skep.controller.repository.specs import OtherGenerationError
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.remarks import Remark, Severity, as_notes
+from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
 from skep.planner.stacks.objects import makers_first
+from skep.planner.stacks.risks import refuse_blocks
 from skep.specs.parse import SourceFile, require_one
 from skep.store.documents import SpecDocument, spec_of
 
@@ -43,6 +44,7 @@ class Commands:
         self._volumes = volumes
         self._kinds = intake.kinds
         self._checks = intake.checks
+        self._unsaved = intake.checks.risks.unsaved
         self._topology = intake.hosts.topology
         self._catalog = writer.catalog
         self._event_log = writer.event_log
@@ -62,10 +64,12 @@ class Commands:
         specs = admitted.specs
         warnings = await self._intake.check_images_and_hosts(admitted, options)
         await self._intake.require_builds(admitted)
-        of_data, blocks = await self._intake.judge(admitted)
+        of_data, blocks, settlements = await self._intake.judge(admitted)
         if blocks:
             raise InvalidError(blocks)
         await self._require_generations([spec.key for spec in specs], by, options.if_generations)
+        for settlement in settlements:
+            await self._unsaved.commit(settlement)
         apply = partial(self._apply_one, admitted, by, options)
         has_hosts = bool(warnings)  # it has an entry for each group of hosts
         async with self._intake.hosts.applying if has_hosts else nullcontext():
@@ -150,7 +154,14 @@ class Commands:
         self, keys: set[Key], by: Caller, *, cascade: bool, dissolve: bool, again: bool
     ) -> tuple[ChangeView, ...]:
         doomed = await to_delete(keys, self._checks, self._topology, cascade=cascade, dissolve=dissolve)
-        return await self._finished([await self._mark_deleted(key, by, again, leave) for key, leave in doomed.items()])
+        judgements = await judge_removals(doomed, self._unsaved, self._catalog, self._observations, by.accepted_losses)
+        for key, judgement in judgements.items():
+            refuse_blocks(f"remove {key}", judgement.remarks)
+        for judgement in judgements.values():
+            await self._unsaved.commit(judgement.settlement)
+        remarks = {key: judgement.remarks for key, judgement in judgements.items()}
+        changes = [await self._mark_deleted(key, by, again, leave) for key, leave in doomed.items()]
+        return await self._finished([with_notes(change, remarks) for change in changes])
 
     async def _mark_deleted(self, key: Key, by: Caller, again: bool, leave: bool) -> ChangeView:
         """Store that the object is being deleted. Its reconciler then removes the members, and at last the spec."""
@@ -234,14 +245,12 @@ class Commands:
         seen = self._observations.seen(document.key)
         return seen is not None and any(member.server_exit for member in seen.observed.members)
 
-    async def scale(self, key: Key, count: int, by: Caller, accepted_losses: Collection[str] = ()) -> ChangeView:
+    async def scale(self, key: Key, count: int, by: Caller) -> ChangeView:
         """Change only the count. Raises RefusedError for a risk, a global workload, or a group with logical IDs."""
 
         async def scaled(document: SpecDocument) -> Update:
-            update = await self._kinds[key.kind].scaled(document, count, accepted_losses)
-            if blocks := [remark.full_text for remark in update.remarks if remark.severity is Severity.BLOCKED]:
-                raise RefusedError("\n".join(f"cannot scale {key}, because {text}" for text in blocks))
-            return update
+            update = await self._kinds[key.kind].scaled(document, count, by.accepted_losses)
+            return await self._unblocked(f"scale {key}", update)
 
         return await self._noted(await self._writer.update(key, by, scaled))
 
@@ -250,7 +259,18 @@ class Commands:
 
         The default is the latest different template that was complete and was not rolled back automatically.
         """
-        return await self._writer.update(key, by, partial(self._kinds[key.kind].rolled_back, to=to))
+
+        async def rolled_back(document: SpecDocument) -> Update:
+            update = await self._kinds[key.kind].rolled_back(document, to, by.accepted_losses)
+            return await self._unblocked(f"roll back {key}", update)
+
+        return await self._writer.update(key, by, rolled_back)
+
+    async def _unblocked(self, action: str, update: Update) -> Update:
+        """Refuse an update that one of its remarks blocks, or commit its settlement."""
+        refuse_blocks(action, update.remarks)
+        await self._unsaved.commit(update.settlement)
+        return update
 
     # --- Pauses
 

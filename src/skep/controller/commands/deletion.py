@@ -1,12 +1,17 @@
 """Finds the objects that a deletion takes with it, or that keep it from happening."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from skep.controller.admission.checks import Checks
 from skep.controller.clusters.topology import Place, Topology
+from skep.controller.loop.observations import Observations
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
+from skep.model.risks import Road
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
+from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import SourceFile, parse, require_one
 from skep.store.documents import spec_of
 
@@ -61,3 +66,23 @@ def _dependants(keys: set[Key], places: Sequence[Place]) -> list[Place]:
             "groups, or delete or free them first"
         )
     return [p for p in others if p.cluster in lost]
+
+
+async def judge_removals(
+    keys: Iterable[Key],
+    guard: UnsavedGuard,
+    catalog: SpecCatalog,
+    observations: Observations,
+    accepted: Collection[str],
+) -> dict[Key, Judgement]:
+    """Judge the data outside volumes that would go with these stacks and workloads, unless they are already going."""
+    judgements = {}
+    for key in (key for key in keys if key.kind is not Kind.GROUP):
+        cluster = (await observations.record(key)).made_in
+        if cluster and not (await catalog.require(key)).removed:
+            workloads = [owned.key for owned in await observations.owned_by(key)] if key.kind is Kind.STACK else [key]
+            verdict = await guard.of_removal(cluster, [workload.name for workload in workloads])
+            judgements[key] = judge_risks(
+                key.name, verdict.risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement
+            )
+    return judgements

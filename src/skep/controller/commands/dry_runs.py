@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from skep.controller.admission.preview import Preview, with_origin
 from skep.controller.admission.volume_checks import with_notes
-from skep.controller.commands.deletion import keys_in, to_delete
+from skep.controller.commands.deletion import judge_removals, keys_in, to_delete
 from skep.controller.commands.intake import Intake
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
@@ -63,7 +63,7 @@ class DryRuns:
             await with_next_runs(plan, self._catalog, spec, now_s) for plan, spec in zip(plans, specs, strict=True)
         ]
         plans = [replace(plan, remarks=(*warnings.get(Key.parse(plan.key), ()), *plan.remarks)) for plan in plans]
-        of_data, _ = await self._intake.judge(admitted)  # a plan shows a block among its remarks
+        of_data, *_ = await self._intake.judge(admitted)  # a plan shows a block among its remarks
         return tuple(
             with_origin(with_notes(plan, of_data), one, existing.get(one.spec.key))
             for plan, one in zip(plans, admitted.parsed, strict=True)
@@ -110,7 +110,10 @@ class DryRuns:
         checks = self._intake.checks
         topology = self._intake.hosts.topology
         doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
-        return tuple([await self._deletion(one, leave) for one, leave in doomed.items()])
+        guard = checks.risks.unsaved
+        judgements = await judge_removals(doomed, guard, self._catalog, self._observations, request.accepted_losses)
+        remarks = {key: judgement.remarks for key, judgement in judgements.items()}
+        return tuple([with_notes(await self._deletion(one, leave), remarks) for one, leave in doomed.items()])
 
     async def _change(self, document: SpecDocument, request: DryRun) -> PlanView:
         """Plan a scale, rollback, retry, pause or resume. A pause or resume that is not needed is "unchanged"."""
@@ -122,7 +125,7 @@ class DryRuns:
                 plan = with_notes(await self._preview.of_update(document, update.spec), {document.key: update.remarks})
                 return _noted(plan, f"the next deploy of stack {owner.stack} can reset the count") if owner else plan
             case "rollback":
-                return await kind.plan_rollback(document, request.to)
+                return await kind.plan_rollback(document, request.to, request.accepted_losses)
             case "retry":
                 plan = await kind.plan_again(document, is_retry=True)
                 return plan if TRIED_AGAIN in plan.notes else _noted(plan, TRIED_AGAIN)

@@ -13,6 +13,7 @@ from skep.controller.kinds.handler import Candidate, KindHandler
 from skep.model.errors import Fault, InvalidError
 from skep.model.remarks import Remark
 from skep.model.spec import GroupSpec, Key, Kind, Spec
+from skep.model.unsaved import Settlement
 from skep.model.views import ApplyOptions
 from skep.specs.canonical import hidden_faults
 from skep.specs.parse import ParsedSpec, SourceFile, read
@@ -99,8 +100,8 @@ class Intake:
         if faults:
             raise InvalidError(faults)
 
-    async def judge(self, admitted: Admitted) -> tuple[Notes, list[Fault]]:
-        """The remarks about risks, data and networks, and the risks that block the request.
+    async def judge(self, admitted: Admitted) -> tuple[Notes, list[Fault], list[Settlement | None]]:
+        """The remarks about risks, data and networks, the risks that block the request, and its settlements.
 
         Call this before the specs are stored.
         """
@@ -114,7 +115,7 @@ class Intake:
             key = source.spec.key
             notes[key] = (*admitted.notes.get(key, ()), *judgement.remarks, *found.get(key, ()))
             blocks += (replace(fault, file=source.file) for fault in judgement.blocks)
-        return notes, blocks
+        return notes, blocks, [judgement.settlement for judgement in judgements]
 
 
 def _under_first_names(parsed: Sequence[ParsedSpec], names: Mapping[str, str]) -> tuple[list[ParsedSpec], Notes]:

@@ -5,19 +5,19 @@ is, so neither it nor the start retries anything that has failed or completed.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.kinds.handler import KindHandler, Update
-from skep.controller.node_facts.mounts import RealMounts, may_have_data
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.repository.revisions import attribution, paused_by
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.runs.runs import Runs
+from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
@@ -26,6 +26,7 @@ from skep.model.errors import NotFoundError, NotReadyError, RefusedError, Unavai
 from skep.model.images import is_id, unaliased
 from skep.model.lifecycle import Stop, Verb
 from skep.model.remarks import Remark, as_notes
+from skep.model.risks import Road
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackService
 from skep.model.state import Life, Record
@@ -37,6 +38,7 @@ from skep.planner.planner import CONTAINER
 from skep.planner.render.anonymous_volumes import are_used
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
+from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks, refuse_blocks
 from skep.planner.stacks.stops import start_order
 from skep.store.documents import SpecDocument, spec_of
 
@@ -86,6 +88,10 @@ class _Decision:
         """The names of the workloads that the command changes."""
         return [Key.parse(plan.key).name for plan in self.target_plans if plan.change != "unchanged"]
 
+    def with_remarks(self, judgement: Judgement) -> "_Decision":
+        first, *others = self.plans
+        return replace(self, plans=[replace(first, remarks=(*judgement.remarks, *first.remarks)), *others])
+
 
 class Lifecycle:
     """Plans and carries out `restart`, `stop` and `start`.
@@ -98,12 +104,12 @@ class Lifecycle:
         kinds: Mapping[Kind, KindHandler],
         writer: SpecWriter,
         runs: Runs,
-        mounts: RealMounts,
+        unsaved: UnsavedGuard,
         logs: PreviousLogs,
         clusters: ClusterRegistry,
     ) -> None:
         self._clusters = clusters
-        self._mounts = mounts
+        self._unsaved = unsaved
         self._logs = logs
         self._kinds = kinds
         self._writer = writer
@@ -125,18 +131,26 @@ class Lifecycle:
         return applies
 
     async def plan(
-        self, verb: Verb, key: Key, services: Sequence[str], if_generation: int | None
+        self,
+        verb: Verb,
+        key: Key,
+        services: Sequence[str],
+        if_generation: int | None,
+        accepted_losses: Collection[str] = (),
     ) -> tuple[PlanView, ...]:
         """The plan of the object, followed by those of a stack's services in the order of acting."""
         decision = await self._observe_and_decide(verb, key, services, if_generation)
-        return tuple((await self._with_files(verb, decision)).plans)
+        return tuple(decision.with_remarks(await self._judge(verb, decision, accepted_losses)).plans)
 
     async def carry_out(self, verb: Verb, key: Key, services: Sequence[str], by: Caller) -> tuple[ChangeView, ...]:
         """Store the request, and return a change for each of `plan`'s entries. A refusal changes nothing."""
         decision = await self._observe_and_decide(verb, key, services, by.if_generation)
         saving = self._logs.save(decision.changed if verb == "stop" else ())
-        decision, _ = await asyncio.gather(self._with_files(verb, decision), saving)
+        judgement, _ = await asyncio.gather(self._judge(verb, decision, by.accepted_losses), saving)
+        refuse_blocks(f"{verb} {key}", judgement.remarks)
+        decision = decision.with_remarks(judgement)
         await self._writer.require_generation(key, by.if_generation)
+        await self._unsaved.commit(judgement.settlement)
         author = self._writer.author(by)
         generations = {}
         stop = Stop(by.who, author.when_s, by.why)
@@ -218,19 +232,13 @@ class Lifecycle:
                 blackouts[target.document.key] = find_blackout(service, live, target.view.desired, [*specs.values()])
         return [replace(target, blackout=blackouts.get(target.document.key)) for target in targets]
 
-    async def _with_files(self, verb: Verb, decision: _Decision) -> _Decision:
-        """Refuse to delete the data outside a Swarm's named volumes, which `docker stop` keeps. Name other files."""
+    async def _judge(self, verb: Verb, decision: _Decision, accepted_losses: Collection[str]) -> Judgement:
+        """Judge the data outside a Swarm's named volumes. `docker stop` would keep it, but Swarm does not."""
         if verb == "start" or not decision.changed:
-            return decision
-        report = await self._mounts.for_request(
-            decision.targets[0].view.cluster, decision.changed, wanted=may_have_data
-        )
-        if report.refusals:
-            raise RefusedError("\n".join(report.refusals))
-        found = {str(Key(Kind.WORKLOAD, name)): report.of(name).remarks for name in decision.changed}
-        return replace(
-            decision, plans=[replace(p, remarks=(*found.get(p.key, ()), *p.remarks)) for p in decision.plans]
-        )
+            return Judgement()
+        action = "stopping" if verb == "stop" else "restarting"
+        verdict = await self._unsaved.of_ending(decision.targets[0].view.cluster, decision.changed, action)
+        return judge_risks("", verdict.risks, Acceptance(Road.BY_HAND, accepted_losses), verdict.settlement)
 
     async def _targets(self, document: SpecDocument, services: Sequence[str]) -> list[_Target]:
         """The workload itself, or the selected services of a stack."""

@@ -9,8 +9,8 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.records import CheckupRecords
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.node_facts.mounts import RealMounts, every_layer
 from skep.controller.node_facts.session import ProbeSession, gather_findings
+from skep.controller.unsaved.finds import Finds
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import Check, Checkup, Finding
 from skep.model.engine import Node
@@ -47,7 +47,7 @@ class Doctor:
     """
 
     facts: NodeFacts
-    mounts: RealMounts
+    mounts: Finds
     records: CheckupRecords
     forming: Forming
     pins: Pins
@@ -65,7 +65,7 @@ class Doctor:
         """
         await self._require_swarm(cluster)
         was_forming = await self.forming.is_forming(cluster)
-        mounts = await self.mounts.look(cluster, searched=every_layer)
+        mounts = await self.mounts.look(cluster)
         async with self.facts.session(cluster) as session:
             nodes = session.nodes
             data, usage = await self._read(cluster)

@@ -6,7 +6,6 @@ from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.copy_watch import CopyWatch
 from skep.controller.backups.driver import TransferDriver
-from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.backups.node_freezes import NodeFreezes
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
@@ -52,7 +51,7 @@ class BackupFeature(Feature):
             core.node_engines.if_known,
             core.marks,
             core.database_images,
-            StopChecks(core.mounts, core.previous_logs.save),
+            StopChecks(core.finds, core.previous_logs.save),
             NodeFreezes(world.clusters, core.node_engines.login_of, world.freezer),
         )
         self.cluster_volumes = cluster_volumes
@@ -85,7 +84,6 @@ class BackupFeature(Feature):
         self._upkeep = self._build_upkeep(core)
         self.has_upkeep_turn = self._upkeep.has_turn
         self._copies = CopyWatch(core.pins, world.clusters, clock)
-        self.mounts = MountWatch(core.mounts, core.pins, world.clusters, clock, core.publish, options.disk_check_s)
 
     def _build_problems(self, core: Core) -> BackupProblems:
         return BackupProblems(
@@ -140,4 +138,3 @@ class BackupFeature(Feature):
         supervisor.repeat("backup problems", self._problems.step, self._problems.alarm)
         self._upkeep.start()
         supervisor.repeat("old copies", self._copies.step, self._copies.alarm)
-        supervisor.repeat("mounts", self.mounts.step, self.mounts.alarm)

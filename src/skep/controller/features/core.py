@@ -25,7 +25,6 @@ from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.node_facts.database_images import DatabaseImages
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.node_facts.probes import PROBES, Probes
 from skep.controller.operations.exec_sessions import ExecSessions
 from skep.controller.operations.forward_sessions import ForwardSessions
@@ -43,6 +42,7 @@ from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.copies import JobBuilder
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
@@ -54,6 +54,10 @@ from skep.controller.status.overview.monitor import OVERVIEW
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.schedule_views import ScheduleViews
 from skep.controller.status.status import Status
+from skep.controller.unsaved.finds import Finds
+from skep.controller.unsaved.guard import UnsavedGuard
+from skep.controller.unsaved.search import FileSearch
+from skep.controller.unsaved.sources import FillSources
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_services import ClientLogins
@@ -150,6 +154,7 @@ class Core(Feature):
         static = world.static
         clock = world.clock
         self.run_records = RunRecords(self.store)
+        self.unsaved = UnsavedRecords(self.store)
         self.undone_jobs = UndoneJobs(
             catalog, self.observations, self.stack_records, self.run_records, self.pins, clock
         )
@@ -163,7 +168,9 @@ class Core(Feature):
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock)
-        self.mounts = RealMounts(self.node_facts, self.pins, catalog, self.node_engines.if_known)
+        engine_of = self.node_engines.if_known
+        self.finds = Finds(self.unsaved, FileSearch(self.node_facts, engine_of), self.jobs, self.pins, catalog)
+        self.unsaved_guard = UnsavedGuard(self.finds, FillSources(self.jobs, engine_of), clock)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:
         catalog = self.catalog
@@ -215,6 +222,7 @@ class Core(Feature):
         await self.pause.load()
         await self.run_records.load()
         await self.stack_records.load()
+        await self.unsaved.documents.load()
         await self.node_facts.probes.begin()
 
     def start(self, supervisor: Supervisor) -> None:

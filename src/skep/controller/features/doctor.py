@@ -35,7 +35,7 @@ class DoctorFeature(Feature):
         login_for = core.client_logins.for_image
         self.doctor = Doctor(
             core.node_facts,
-            core.mounts,
+            core.finds,
             records,
             forming,
             core.pins,

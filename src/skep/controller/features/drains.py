@@ -27,7 +27,7 @@ class DrainFeature(Feature):
             world.rng,
             core.drain_scope,
             pins,
-            core.mounts,
+            core.finds,
             observations,
             core.supervisor,
         )

@@ -100,7 +100,9 @@ class Objects:
         intake = Intake(core.kinds, checks, core.hosts, core.status.second_names, core.builds)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)
         self.commands = Commands(intake, writer, core.homes, drains.volumes)
-        self.lifecycle = Lifecycle(core.kinds, writer, core.runs, core.mounts, core.previous_logs, world.clusters)
+        self.lifecycle = Lifecycle(
+            core.kinds, writer, core.runs, core.unsaved_guard, core.previous_logs, world.clusters
+        )
         self.dry_runs = DryRuns(intake, writer, core.homes, preview, self.lifecycle)
         self.clusters = ClusterCommands(
             catalog,
@@ -142,7 +144,7 @@ class Objects:
                 core.node_engines.has_login,
             ),
             SubnetChecks(catalog, topology, clusters, static),
-            DataRisks(catalog, core.observations, clusters, core.pins, core.mounts, versions, logins),
+            DataRisks(catalog, core.observations, clusters, core.pins, core.unsaved_guard, versions, logins),
         )
 
     def _stack_kind(self, core: Core, world: Dependencies, parts: KindParts) -> StackKind:
@@ -230,6 +232,7 @@ class Objects:
             EngineRestarts(core.node_engines.if_known, core.clock),
             core.pins,
             self._request_holds,
+            core.unsaved,
         )
         containers = ContainerBackend(
             world.static,

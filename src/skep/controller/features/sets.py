@@ -50,7 +50,7 @@ class SetFeature(Feature):
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)
         self.ages = BackupAgeReader(
-            core.catalog, core.topology, core.pins, records, core.observations, backups.mounts, clock
+            core.catalog, core.topology, core.pins, records, core.observations, core.unsaved, clock
         )
         engine_of = core.node_engines.of_node
         self.downloads = Downloads(plans, core.jobs, self._sweeps, engine_of, core.event_log, clock, core.world.rng)

@@ -44,7 +44,7 @@ class SourceFeature(Feature):
         records = SourceRecords(own.name, core.store, core.event_log)
         self._records = records
         changes = StackChanges(
-            objects.commands, objects.dry_runs, objects.stacks, core.mounts, core.repositories, options.prune
+            objects.commands, objects.dry_runs, objects.stacks, core.unsaved_guard, core.repositories, options.prune
         )
         volumes = SourceVolumes(own.name, objects.stacks.risks.data, with_backups)
         parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock, volumes)

@@ -21,6 +21,7 @@ from skep.controller.features.objects import Objects
 from skep.controller.features.pause import PauseFeature
 from skep.controller.features.sets import SetFeature
 from skep.controller.features.source import SourceFeature
+from skep.controller.features.unsaved import UnsavedFeature
 from skep.controller.features.urls import UrlFeature
 from skep.controller.source.observation import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
@@ -51,6 +52,7 @@ class Features:
     source: SourceFeature | None
     builds: BuildFeature
     charts: ChartFeature
+    unsaved: UnsavedFeature
 
     def in_start_order(self) -> list[Feature]:
         """The features that have background work. The seeds of the simulation depend on this order."""
@@ -68,6 +70,7 @@ class Features:
             self.source,
             self.builds,
             self.charts,
+            self.unsaved,
         )
         return [feature for feature in features if feature]
 
@@ -112,6 +115,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         source,
         builds,
         ChartFeature(core),
+        UnsavedFeature(core, urls.holds),
     )
     _connect(features)
     return features
@@ -207,3 +211,4 @@ def _connect_status(features: Features) -> None:
         core.catalog.site = features.source.site
     elif features.installation:
         core.catalog.site = lambda: SiteKind.FOLDER
+    features.core.unsaved.start_fill = features.unsaved.fills.start

@@ -14,6 +14,7 @@ from skep.model.errors import Fault
 from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec
 from skep.model.state import Deploy, Record, Revision
+from skep.model.unsaved import Settlement
 from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
 from skep.planner.stacks.risks import Judgement
 from skep.specs.parse import ParsedSpec
@@ -33,6 +34,7 @@ class Update:
     deploy, outside: a stack's deploy, and the deploy of another tool that enters the history before it.
     plan: describes the change instead of the differing fields.
     delivery: the mark of the files from which an installation has sent a stack (`stacks/deliveries.py`).
+    remarks, settlement: a remark may block the update. If none does, the settlement is committed first.
     """
 
     spec: Spec
@@ -45,6 +47,7 @@ class Update:
     remarks: tuple[Remark, ...] = ()
     restart: bool = False
     delivery: Delivery | None = None
+    settlement: Settlement | None = None
 
 
 Write = Callable[[Update], Awaitable[ChangeView]]
@@ -104,12 +107,14 @@ class KindHandler(Protocol):
         """The new count. A remark of the update may block it."""
 
     async def retried(self, document: SpecDocument) -> Update: ...
-    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update: ...
+    async def rolled_back(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> Update: ...
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
         """Call `forget`, which removes the spec, and release everything else that the object holds."""
 
-    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView: ...
+    async def plan_rollback(
+        self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]
+    ) -> PlanView: ...
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:
         """The effects of a retry, or of the end of a pause."""

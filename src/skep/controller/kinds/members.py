@@ -127,12 +127,12 @@ class MemberKind(KindHandler):
         return Update(spec)
 
     async def admit_resume(self, document: SpecDocument) -> None:
-        """Allow every resume. Only the services of stacks have guarded databases."""
+        """Allow every resume. If it ends a container with found data, skep keeps that."""
 
     async def retried(self, document: SpecDocument) -> Update:
         return Update(spec_of(document.spec), again=True)
 
-    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
+    async def rolled_back(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> Update:
         """The revision with the present count and backup policies, if it passes the checks of an apply (W48)."""
         checks = self._parts.checks
         record = await self._observations.record(document.key)
@@ -155,8 +155,8 @@ class MemberKind(KindHandler):
 
     # --- Plans
 
-    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
-        update = await self.rolled_back(document, to)
+    async def plan_rollback(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> PlanView:
+        update = await self.rolled_back(document, to, accepted_losses)
         plan = await self._parts.preview.of_update(document, update.spec)
         plan = replace(plan, restores=update.restores, remarks=(*plan.remarks, *update.remarks))
         return replace(plan, remarks=(*plan.remarks, Remark(STILL_PAUSED))) if is_paused_by_user(document) else plan

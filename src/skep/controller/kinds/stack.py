@@ -146,6 +146,7 @@ class StackKind(KindHandler):
             lambda key: tasks_of(parts.observations.seen(key)),
             self._undone_jobs,
             self._is_closed,
+            parts.checks.risks.unsaved.finds.records.all_fills,
         )
         self._reconciler = StackReconciler(
             parts.catalog,
@@ -212,9 +213,9 @@ class StackKind(KindHandler):
             deploy = replace(deploy or Deploy(), backup_stop="allowed")
         return Update(spec, again=True, deploy=deploy, outside=await self.requests.outside_deploy(document))
 
-    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
+    async def rolled_back(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> Update:
         """Return the update of a rollback. Unlike a workload, a stack also restores its counts and images."""
-        back = await self.requests.admit_rollback(document, to)
+        back = await self.requests.admit_rollback(document, to, accepted_losses)
         return Update(
             back.spec,
             again=True,
@@ -222,6 +223,8 @@ class StackKind(KindHandler):
             deploy=back.deploy,
             outside=back.outside,
             plan=back.plan,
+            remarks=back.losses.remarks,
+            settlement=back.losses.settlement,
         )
 
     async def free(self, key: Key, forget: Callable[[], Awaitable[SpecDocument]]) -> ChangeView:
@@ -234,8 +237,8 @@ class StackKind(KindHandler):
 
     # --- Plans
 
-    async def plan_rollback(self, document: SpecDocument, to: int | None) -> PlanView:
-        back = await self.requests.admit_rollback(document, to)
+    async def plan_rollback(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> PlanView:
+        back = await self.requests.admit_rollback(document, to, accepted_losses)
         return replace(back.plan, changed=(), fields=(), restores=back.deploy.restores)
 
     async def plan_again(self, document: SpecDocument, *, is_retry: bool) -> PlanView:

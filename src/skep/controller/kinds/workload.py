@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, Update, Write
-from skep.controller.kinds.members import MemberCandidate, MemberKind
+from skep.controller.kinds.members import KindParts, MemberCandidate, MemberKind
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model import suggest
 from skep.model.errors import Fault, InvalidError, RefusedError
@@ -14,6 +14,7 @@ from skep.model.risks import Road
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.views import ApplyOptions, ChangeView
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
+from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
 from skep.specs.validation import COUNT_MAX
 from skep.store.documents import SpecDocument, spec_of
@@ -34,8 +35,12 @@ class _Candidate(MemberCandidate):
 
     async def risks(self) -> Judgement:
         spec = _workload(self.parsed.spec)
-        acceptance = Acceptance(self.options.road, self.options.accepted_losses)
-        return judge_risks(spec.name, await self.parts.checks.risks.of_workload(spec), acceptance)
+        options = self.options
+        risks = self.parts.checks.risks
+        ends = bool(options.fills) or await _ends_containers(self.parts, spec, resolve=options.resolve)
+        verdict = await risks.of_containers(spec, options, ends_containers=ends)
+        acceptance = Acceptance(options.road, options.accepted_losses)
+        return judge_risks(spec.name, [*await risks.of_workload(spec), *verdict.risks], acceptance, verdict.settlement)
 
     async def store(self, write: Write, if_generation: int | None) -> ChangeView:
         return await write(Update(self.parsed.spec, resolve=self.options.resolve))
@@ -81,16 +86,34 @@ class WorkloadKind(MemberKind):
             raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
         elif faults := await checks.volumes.scaling_faults(spec):
             raise RefusedError("\n".join(faults))
-        risks = judge_risks(key.name, await checks.risks.of_workload(spec), Acceptance(Road.BY_HAND, accepted_losses))
+        is_fewer = count < _workload(spec_of(document.spec)).count
+        verdict = await checks.risks.unsaved.of_ending(
+            self._observations.made_in(key), [key.name] * is_fewer, "scaling down"
+        )
+        risks = [*await checks.risks.of_workload(spec), *verdict.risks]
+        remarks = judge_risks(key.name, risks, Acceptance(Road.BY_HAND, accepted_losses)).remarks
         notes = (await checks.notes([DataRequest(key, [spec])])).get(key, ())
-        return Update(spec, remarks=(*risks.remarks, *notes))
+        return Update(spec, remarks=(*remarks, *notes), settlement=verdict.settlement)
 
-    async def rolled_back(self, document: SpecDocument, to: int | None) -> Update:
-        update = await super().rolled_back(document, to)
-        faults = await self._parts.checks.volumes.faults([DataRequest(document.key, [_workload(update.spec)])])
-        if own := faults.get(document.key):
-            raise RefusedError("\n".join(map(str, own)))
-        return update
+    async def rolled_back(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> Update:
+        update = await super().rolled_back(document, to, accepted_losses)
+        spec = _workload(update.spec)
+        checks = self._parts.checks
+        if faults := (await checks.volumes.faults([DataRequest(document.key, [spec])])).get(document.key):
+            raise RefusedError("\n".join(map(str, faults)))
+        ends = await _ends_containers(self._parts, spec)
+        verdict = await checks.risks.of_containers(spec, None, ends_containers=ends, is_rollback=True)
+        remarks = judge_risks(spec.name, verdict.risks, Acceptance(Road.BY_HAND, accepted_losses)).remarks
+        return replace(update, remarks=(*update.remarks, *remarks), settlement=verdict.settlement)
+
+
+async def _ends_containers(parts: KindParts, spec: WorkloadSpec, *, resolve: bool = False) -> bool:
+    """Whether this spec may end a container of its workload. If the effects are unknown, any change may."""
+    before = await parts.catalog.get(spec.key)
+    if before is None or (before.spec == to_json(spec) and not resolve):
+        return False
+    effects = await parts.predictor.of(replace(before, paused=None), spec, resolve=resolve)
+    return not effects or any(effect.effect not in ("keep", "create") for effect in effects)
 
 
 def _workload(spec: Spec) -> WorkloadSpec:

@@ -216,7 +216,7 @@ class RoundDriver:
             case Act.DRAIN if node:
                 now_s = int(self._clock.wall_s())
                 drain = Drain(round.who, why, now_s, visit.is_forced, is_maintenance=True, accepted=visit.accepted)
-                await parts.queue.add(round.cluster, node, drain)
+                await parts.queue.add(round.cluster, node, replace(drain, losses=round.losses))
             case Act.START:
                 await parts.hosts.start(visit.endpoint, steps.command_id(round, visit.attempt), round.work.run)
             case Act.REBOOT:

@@ -12,7 +12,6 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.node_facts.mounts import may_have_data
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
@@ -125,8 +124,8 @@ async def _observe_host(parts: MaintenanceParts, stored: StoredRound, facts: Rou
             node = (await parts.swarm(round.cluster, only_nodes=True)).node(round.node_id)
             endpoint = await parts.node_engines.login_of(round.cluster, node) if node else ""
             boot = await parts.hosts.boot(endpoint) if endpoint else None
-            # `RoundFacts.predict` uses the mounts that this look remembers.
-            await parts.queue.mounts.look(round.cluster, node_id=round.node_id, wanted=may_have_data)
+            # `RoundFacts.predict` uses the finds that this search stores.
+            await parts.queue.finds.look(round.cluster, node_id=round.node_id)
             return replace(facts, endpoint=endpoint, boot=boot)
         case RoundStep.RUN | RoundStep.ACTIVATE if _needs_command(stored):
             return replace(facts, command=await parts.hosts.command(visit.endpoint, command_id(round, visit.attempt)))
@@ -161,7 +160,7 @@ async def _observe_swarm(parts: MaintenanceParts, stored: StoredRound, facts: Ro
         transfers = {node_id: subject_of(transfer) for node_id, transfer in busy}
         if parts.holds.is_starting_backup(cluster):  # its node is not known yet, so all nodes count as busy
             transfers = {other.id: "a backup that is starting" for other in swarm.nodes} | transfers
-        facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster))
+        facts = replace(facts, transfers=transfers, predict=await parts.queue.predictor(cluster, stored.round.losses))
     if node and round.step in (RoundStep.DRAIN, RoundStep.RUN, RoundStep.REBOOT):
         tasks = await parts.steps(cluster).tasks_on(node)
         count = sum(task.state in ALIVE_STATES for task in tasks)

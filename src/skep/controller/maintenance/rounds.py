@@ -8,7 +8,6 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.maintenance.driver import RoundDriver
 from skep.controller.maintenance.observation import MaintenanceParts, error_text
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.controller.node_facts.mounts import may_have_data
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
@@ -89,6 +88,7 @@ class Rounds:
             force=request.force,
             group=request.group,
             window_end_s=request.window_end_s,
+            losses=request.losses,
         )
 
         def started(document: Maintenance) -> Maintenance:
@@ -107,7 +107,7 @@ class Rounds:
         await self._nodes.names(cluster)
         if why := self._nodes.why_no_swarm(cluster, "hosts to maintain"):
             raise RefusedError(why)
-        mounts = await parts.queue.mounts.for_request(cluster)
+        mounts = await parts.queue.finds.for_request(cluster)
         chosen = await self._node_ids(cluster, request.nodes)
         swarm = await parts.swarm(cluster)
         ignored = await self._ignored_ids(cluster, request.ignored, swarm.nodes, {})
@@ -117,7 +117,8 @@ class Rounds:
         elif not request.nodes:
             chosen = {node.id for node in swarm.nodes}
         machines = await self._machine_groups(cluster, swarm.nodes)
-        survey = RoundSurvey(swarm, await parts.queue.predictor(cluster), chosen, ignored, machines, mounts=mounts)
+        predict = await parts.queue.predictor(cluster, request.losses, mounts)
+        survey = RoundSurvey(swarm, predict, chosen, ignored, machines, mounts=mounts)
         nodes = [
             node for node in swarm.nodes if node.id in chosen and serves(node) and not plans.left_out(node, survey)
         ]
@@ -181,8 +182,8 @@ class Rounds:
     async def resume(self, cluster: str, by: Caller, ignored: Sequence[str] = (), *, force: bool = False) -> Round:
         """Continue a stopped round. A running one takes `ignored` and `force` too, and so skips a wait."""
         before = await self.get(cluster)
-        if self._parts.queue.mounts.has_found_files:  # the user may have removed them
-            await self._parts.queue.mounts.for_request(cluster, wanted=may_have_data)
+        finds = self._parts.queue.finds
+        await finds.for_request(cluster, {find.service for find in await finds.running(cluster)})  # they may be gone
         # Of two nodes with one name, the one that is not yet ignored comes last, and so gets the name.
         planned = sorted(before.nodes, key=lambda node: node.id not in before.ignored)
         known = {name: node.id for node in planned for name in (node.name, node.id)}
@@ -197,7 +198,7 @@ class Rounds:
             is_working = round.state is RoundState.RUNNING and round.step != RoundStep.CHECK
             if is_working and round.node and round.node.id in ids:
                 raise RefusedError(f"the round is working on node {round.node.name}. To end it, use --cancel")
-            return steps.resumed(stored, ids, force=force)
+            return steps.resumed(stored, ids, by.accepted_losses, force=force)
 
         round = await self._change(cluster, resumed)
         flags = "".join(f" with --ignore {name}" for name in ignored)

@@ -5,8 +5,8 @@ session: the time in which one caller may create probes in a Swarm. A Swarm has 
 mark: a key in the store which says that a cluster may have probes.
 
 Read `facts.py` first: plans, checkups, backups and maintenance ask there. It opens a session of `session.py`,
-which creates the probes. `readings.py` follows each probe and reads its logs. `mounts.py` builds on these to find
-the files in containers' anonymous volumes. The scripts and their parsers are in `planner/doctor/`.
+which creates the probes. `readings.py` follows each probe and reads its logs.
+The scripts and their parsers are in `planner/doctor/`.
 `database_images.py` needs no probe: it asks the nodes' engines for the versions of databases.
 
 `probes.py` stores the mark before the first probe is created, and deletes it after the last is removed. So the next

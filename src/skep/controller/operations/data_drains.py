@@ -268,7 +268,8 @@ class DataDrains:
             left = sorted(pin.volume for pin in pins if pin.node_id == drain.node_id and not pin.exempt)
             if left:
                 raise RefusedError(f"volume {', '.join(left)} has come to the node meanwhile")
-            if not drain.drain.force and (obstacle := harm(await self._queue.effects(drain.cluster, nodes[0]))):
+            effects = await self._queue.effects(drain.cluster, nodes[0], accepted=drain.drain.losses)
+            if not drain.drain.force and (obstacle := harm(effects)):
                 raise RefusedError(obstacle)
             await self._queue.add(drain.cluster, nodes[0], drain.drain)
         await self._delete(drain.node_id)

@@ -7,7 +7,7 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 import asyncio
 import math
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -18,9 +18,9 @@ from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
+from skep.controller.unsaved.finds import Finds
 from skep.controller.volume_pins import Pins
 from skep.model.engine import ALIVE_STATES, Node
 from skep.model.errors import RefusedError
@@ -40,10 +40,10 @@ from skep.model.views import DrainEffectView
 from skep.model.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, pending_replicas, slots_to_move
 from skep.planner.backups.targets import after_move
-from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, move_effects, transfer_effect
+from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, losses, move_effects, transfer_effect
 from skep.planner.render.constraints import is_open
+from skep.planner.unsaved.reports import MountReport, with_files
 from skep.planner.volumes.live_containers import live_containers
-from skep.planner.volumes.real_mounts import MountReport, with_files
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store
 from skep.system.logs import log
@@ -67,9 +67,12 @@ RETRY_S = 2.0
 Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
 
 
-def refuse_harm(node: Node, effects: Sequence[DrainEffectView]) -> None:
-    """Raise RefusedError if a drain with these effects needs --force."""
-    if harm(effects):
+def refuse_harm(node: Node, effects: Sequence[DrainEffectView], drain: Drain) -> None:
+    """Raise RefusedError if a drain with these effects needs --accept-loss or --force."""
+    if losses(effects):
+        raise RefusedError(f"cannot drain node {node.hostname}. {losses(effects)}")
+    effects = _unaccepted(effects, drain)
+    if harm(effects) and not drain.force:
         move = "To move its data first, use --move-data. " if any(effect.pinned for effect in effects) else ""
         raise RefusedError(
             f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
@@ -82,7 +85,7 @@ def _unaccepted(effects: Sequence[DrainEffectView], drain: Drain) -> list[DrainE
 
     A transfer's effect has the name of its volume, which may also be that of a service.
     """
-    return [e for e in effects if e.loses_files or not (e.service in drain.accepted and (e.replicas or e.volumes))]
+    return [e for e in effects if not (e.service in drain.accepted and (e.replicas or e.volumes))]
 
 
 class DrainQueue:
@@ -97,7 +100,7 @@ class DrainQueue:
         rng: Random,
         scope: Callable[[str], Awaitable[DrainScope]],
         pins: Pins,
-        mounts: RealMounts,
+        finds: Finds,
         observations: Observations,
         supervisor: Supervisor,
     ) -> None:
@@ -109,7 +112,7 @@ class DrainQueue:
         self._rng = rng
         self._scope = scope
         self._pins = pins
-        self.mounts = mounts
+        self.finds = finds
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
         self._workers = KeyedTasks(supervisor, "drains", self._work, self._after_error)
@@ -155,12 +158,14 @@ class DrainQueue:
 
     # --- Requests
 
-    async def effects(self, cluster: str, node: Node, moves: Sequence[DrainMove] = ()) -> tuple[DrainEffectView, ...]:
-        """Predict a drain from the current state of the Swarm, after these moves."""
-        report = await self.mounts.for_request(cluster, node_id=node.id) if is_open(node) else None
+    async def effects(
+        self, cluster: str, node: Node, moves: Sequence[DrainMove] = (), accepted: Collection[str] = ()
+    ) -> tuple[DrainEffectView, ...]:
+        """Predict a drain from the current state of the Swarm, after these moves, and with these `accepted` losses."""
+        report = await self.finds.for_request(cluster, node_id=node.id) if is_open(node) else None
         manager = await self._clusters.manager(cluster)
         tasks = await manager.tasks({"desired-state": ["running", "ready"]})
-        predict = await self.predictor(cluster, report)
+        predict = await self.predictor(cluster, accepted, report)
         data = SwarmData(await manager.nodes(), await manager.services(), tasks, {})
         first = []
         for move in moves:
@@ -173,16 +178,18 @@ class DrainQueue:
         return (*first, *predict(node, data))
 
     async def predictor(
-        self, cluster: str, report: MountReport | None = None
+        self, cluster: str, accepted: Collection[str], report: MountReport | None = None
     ) -> Callable[[Node, SwarmData], Sequence[DrainEffectView]]:
         """Return a function that gives the effects of a node's drain on the services of such a Swarm.
 
-        Without a `report`, it knows the anonymous volumes from earlier looks.
+        Without a `report`, it knows the data outside volumes from earlier searches.
         """
         pins = (await self._pins.stored(cluster)).values()
         remote = {pin.volume for pin in pins if pin.exempt == "remote"}
         specs = await self._pins.workloads(cluster)
         scheduled = {spec.name for spec in specs if spec.schedule and spec.mounts}
+
+        finds = await self.finds.running(cluster)
 
         def is_shared(volume: str) -> bool:
             return cluster in self._pins.shared or volume in remote
@@ -190,8 +197,9 @@ class DrainQueue:
         def predict(node: Node, data: SwarmData) -> Sequence[DrainEffectView]:
             own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
             effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
-            found = report or self.mounts.recall(live_containers(data, specs))
-            return [replace(with_files(e, node, found), pinned=not own.isdisjoint(e.volumes)) for e in effects]
+            live = {container.id for container in live_containers(data, specs)}
+            found = (report or MountReport([find for find in finds if find.container in live])).of(node_id=node.id)
+            return [replace(with_files(e, found, accepted), pinned=not own.isdisjoint(e.volumes)) for e in effects]
 
         return predict
 
@@ -202,10 +210,11 @@ class DrainQueue:
         """
         steps = self._steps(cluster)
         async with self._locks[cluster]:
-            effects = await self.effects(cluster, node)
+            effects = await self.effects(cluster, node, accepted=drain.losses)
             is_new = drain_of(node) != drain
-            if is_new and not drain.force:
-                refuse_harm(node, _unaccepted(effects, drain))
+            if is_new:
+                refuse_harm(node, effects, drain)
+            await self.finds.give_up(cluster, drain.losses, node.id)
             transfers = self._pins.transfers
             await transfers.make_way((use for use in transfers.in_use() if node.id in use.node_ids), "a drain")
             await self._store_draining(cluster)
@@ -335,7 +344,8 @@ class DrainQueue:
         with suppress(_SupersededError):
             if cluster in self._observations.drains().maintained:
                 await attempt.give_way(partial(self._maintenance, cluster, attempt.node), scope.drain_wait_s)
-            obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
+            predict = partial(self.effects, cluster, attempt.node, (), attempt.drain.losses)
+            obstacle = await attempt.move(held, predict, scope.drain_wait_s)
             await self._store_draining(cluster)
             if obstacle:
                 await self._cancel(cluster, attempt, obstacle)
@@ -450,7 +460,8 @@ class _Attempt:
                 return f"machines were still leaving or joining the Swarm after {timeout_s:.0f} s"
             if not await self._wait(may_begin, limit_s) and not force:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
-            if not force and (obstacle := harm(_unaccepted(await predict(), self.drain))):
+            effects = await predict()
+            if obstacle := losses(effects) or ("" if force else harm(_unaccepted(effects, self.drain))):
                 return obstacle
         if force or self.drain.accepted:
             manager = await self._steps.manager()

@@ -106,16 +106,17 @@ class Nodes:
         found = await self._find(name, cluster)
         if moving := self._data.of(found.node.id):
             return await self._drain_again(found, moving, adds_force=force and not dry_run)
-        new = Drain(by.who, by.why, self._clock.wall_s(), force)
+        new = Drain(by.who, by.why, self._clock.wall_s(), force, losses=by.accepted_losses)
         if move_data and (moves := await self._data.plan(found.cluster, found.node, new, repository)):
             return await self._drain_after(found, moves, new, dry_run=dry_run)
         before = None if is_maintained(found.node) else drain_of(found.node)
         if dry_run or (before and before.done):
-            effects = await self._queue.effects(found.cluster, found.node)
+            effects = await self._queue.effects(found.cluster, found.node, accepted=new.losses)
             return NodeChangeView(self._view(found), False, effects)
         drain = before or new
         if force and not drain.force:
             drain = replace(drain, who=by.who, why=by.why or drain.why, force=True)
+        drain = replace(drain, losses=tuple(sorted({*drain.losses, *new.losses})))
         effects = await self._queue.add(found.cluster, found.node, drain)
         return NodeChangeView(await self._fresh_view(found), drain != before, effects)
 
@@ -123,10 +124,9 @@ class Nodes:
         self, found: _Found, moves: tuple[DrainMove, ...], drain: Drain, *, dry_run: bool
     ) -> NodeChangeView:
         """Request a drain that first moves the node's volumes. Nothing moves if the drain would be refused."""
-        effects = await self._queue.effects(found.cluster, found.node, moves)
+        effects = await self._queue.effects(found.cluster, found.node, moves, drain.losses)
         if not dry_run:
-            if not drain.force:
-                refuse_harm(found.node, effects)
+            refuse_harm(found.node, effects, drain)
             await self._data.add(found.cluster, found.node, drain, moves)
         return NodeChangeView(self._view(found), not dry_run, effects, moves)
 
@@ -135,7 +135,7 @@ class Nodes:
         is_changed = adds_force and not moving.drain.force
         if is_changed:
             await self._data.force(found.node.id)
-        effects = await self._queue.effects(found.cluster, found.node, moving.pending)
+        effects = await self._queue.effects(found.cluster, found.node, moving.pending, moving.drain.losses)
         return NodeChangeView(await self._fresh_view(found), is_changed, effects, moving.pending)
 
     async def activate(self, name: str, cluster: str, by: Caller, *, dry_run: bool = False) -> NodeChangeView:

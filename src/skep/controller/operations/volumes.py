@@ -31,6 +31,7 @@ from skep.model.errors import (
 from skep.model.gaps import Gap
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
 from skep.model.transfers import BackupSearch, OldCopy, StoredTransfers
+from skep.model.unsaved import KEPT_PREFIX
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
 from skep.model.volumes import (
     VolumeSite,
@@ -352,8 +353,8 @@ class Volumes:
             plan = _pin_plan(cluster, survey, seen, target)
             plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
             restarted = [service.name for service in changes.to_constrain(survey, volumes)]
-            report = await self._cluster_volumes.stops.mounts.for_request(cluster, restarted)
-            plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.cautions))
+            report = await self._cluster_volumes.stops.finds.for_request(cluster, restarted)
+            plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.notes))
             if request.dry_run or not request.force:
                 new = [volume for volume in volumes if not (survey.site(volume).pin or seen[volume].has)]
                 plan = replace(plan, losses=(*plan.losses, *await self._searches.before_pin(cluster, new, target)))
@@ -594,6 +595,7 @@ class Volumes:
         """
         for _ in range(int(STOP_S)):
             tasks = [found for found in await engine.containers({TASK_LABEL: ""}) if _mounts(found, volume)]
+            tasks = [found for found in tasks if not found.name.startswith(KEPT_PREFIX)]
             for container in tasks:
                 if container.state in ("created", "exited", "dead"):
                     await engine.remove_container(container.id, keep_volumes=True)

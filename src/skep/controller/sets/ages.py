@@ -4,19 +4,19 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.backups.mount_watch import MountWatch
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
+from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.volume_pins import Pins
 from skep.model.errors import SkepError
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.volume_views import StackBackupAges
 from skep.model.volumes import Pin
 from skep.planner.backups.members import members_of
-from skep.planner.sets.ages import backup_ages, saved_times_s, with_unsaved_databases
+from skep.planner.sets.ages import backup_ages, saved_times_s, with_unsaved_data
 from skep.planner.sets.frequent_problems import last_miss
 from skep.planner.sets.gaps import data_on_nodes
 from skep.ports import Clock
@@ -32,7 +32,7 @@ class BackupAgeReader:
     pins: Pins
     stacks: StackTransferRecords
     observations: Observations
-    mounts: MountWatch
+    unsaved: UnsavedRecords
     clock: Clock
 
     async def all(self) -> tuple[StackBackupAges, ...]:
@@ -47,7 +47,9 @@ class BackupAgeReader:
         policies = {document.key.name: policy_of(document) for document in await self.catalog.list(Kind.STACK)}
         keeping = {name for name, policy in policies.items() if policy and policy.implied and policy.keep is None}
         found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found]
-        return tuple(with_unsaved_databases(found, self.mounts.databases))
+        await self.unsaved.documents.load()
+        finds = (find for record in self.unsaved.documents.known.values() for find in record.finds)
+        return tuple(with_unsaved_data(found, finds))
 
     async def _workloads_with_mounts(self) -> Mapping[str, Sequence[WorkloadSpec]]:
         """These workloads by their cluster. Empty if there is no stack."""

@@ -331,7 +331,7 @@ class StackTransferPlanner:
                 plan = await self.volumes.plan(volumes)
             except RefusedError as error:
                 may_skip = request.never_stops or request.needs_files
-                if may_skip and isinstance(error, StopDeletesDataError):  # as in the deploy of a rescue
+                if may_skip and isinstance(error, StopDeletesDataError):  # as in a deploy that fills a volume
                     why = dumps_only.why_stopping(["a service with data outside its volumes"])
                 elif dumps and (request.must_be_quick or request.is_frequent):
                     why = "; ".join(str(error).splitlines())

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
-from skep.controller.node_facts.mounts import RealMounts
 from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.commit import CommitStack
 from skep.model.errors import (
     ConflictError,
@@ -74,7 +74,7 @@ class StackChanges:
     commands: Commands
     dry_runs: DryRuns
     requests: StackRequests
-    mounts: RealMounts
+    unsaved: UnsavedGuard
     repositories: ResticRepositories
     prune: bool
 
@@ -109,7 +109,6 @@ class StackChanges:
             marks={stack.name: stack.mark for stack in stacks},
             cached_images=True,
             sender=Sender(Road.PUSH, folder),
-            is_dry_run=True,
         )
         return await self.dry_runs.plan([stack.file for stack in stacks], options)
 
@@ -165,7 +164,6 @@ class StackChanges:
         taken_over = await self.requests.taken_over(survey.spec.name)
         foreign = (name for name in services if name in taken_over or not survey.own_workload(name))
         losses = [f"another tool has deployed {name}" for name in foreign]
-        report = await self.mounts.look(survey.cluster.name, services)
-        losses += (f"{files.service} would lose {files.subject}" for files in report.files)
-        losses += (f"skep could not look into anonymous volumes: {why.message}" for why in report.unseen.values())
+        risks = (await self.unsaved.of_removal(survey.cluster.name, services)).risks
+        losses += (risk.text for risk in risks)
         return [*dict.fromkeys(losses)]

@@ -42,6 +42,7 @@ from skep.model.phrases import UNDONE
 from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, StackSpec, WorkloadSpec
 from skep.model.state import Condition, Deploy, Record, ServiceImage
+from skep.model.unsaved import Fill
 from skep.model.views import KeyView
 from skep.planner.sets.undone_jobs import undone_note
 from skep.planner.stacks.before_release import saved_note, settles_data
@@ -98,6 +99,7 @@ class WorkloadAccess:
     rollback_obstacle: why skep must not start the rollback to a spec by itself, or "". It raises likewise.
     transfers: the backups and restores of a stack, by its name.
     tasks: those of a Swarm service, as last observed.
+    fills: those of all clusters.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
@@ -109,6 +111,7 @@ class WorkloadAccess:
     tasks: Callable[[Key], Sequence[Task]]
     undone_jobs: UndoneJobs
     is_closed: IsClosed
+    fills: Callable[[], Sequence[Fill]]
 
 
 @dataclass(slots=True)
@@ -590,7 +593,7 @@ class StackReconciler:
             return False
         owned = await self.owned.of(spec.name)
         records = {name: await self._records.peek(workload.key) for name, workload in owned.items()}
-        earlier, deploy = restored(document, target, owned, records)
+        earlier, deploy = restored(document, target, owned, records, self._workloads.fills())
         if obstacle := await self._workloads.rollback_obstacle(document, earlier, deploy):
             await self._catalog.set_deploy(document, replace(failed, cannot_undo=obstacle), self._records.term)
             return True

@@ -3,8 +3,9 @@
 Those facts are a `StackSurvey`. A *set* is one backup of a whole stack, which a release may take first.
 """
 
+import asyncio
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
@@ -57,7 +58,7 @@ from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
-from skep.model.remarks import Remark, as_notes
+from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.risks import Road, SentBuilds
 from skep.model.spec import Key, Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
@@ -91,6 +92,7 @@ from skep.planner.stacks.before_release import (
     unsaved_note,
     way_past,
 )
+from skep.planner.stacks.risks import Judgement
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
@@ -104,12 +106,16 @@ _OWN_FIELD = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Rollback:
-    """An admitted rollback. `outside` is the deploy of another tool that it replaces, if any."""
+    """An admitted rollback. `outside` is the deploy of another tool that it replaces, if any.
+
+    `losses` may block it. Its plan has their remarks too.
+    """
 
     spec: StackSpec
     deploy: Deploy
     plan: PlanView
     outside: Revision | None
+    losses: Judgement
 
 
 def data_request(survey: StackSurvey) -> DataRequest:
@@ -201,28 +207,32 @@ class StackRequests:
         """Return a fresh `StackImages`, since each one collects the failed lookups of one request."""
         return replace(self.services.images, options=options, failed={})
 
-    async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
+    async def admit_rollback(
+        self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]
+    ) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
         owned = await OwnedWorkloads(self.catalog).of(document.key.name)
         records = {name: await self.services.observations.record(workload.key) for name, workload in owned.items()}
-        spec, deploy = restored(document, target, owned, records)
+        spec, deploy = restored(document, target, owned, records, self.risks.data.unsaved.finds.records.all_fills())
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         missing = await self.services.images.builds.faults(spec)
-        losses = await self.risks.judge_rollback(survey)
-        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey), *missing, *losses.faults]:
+        if faults := [*stack_faults(survey, adopt=False), *await self._data_faults(survey), *missing]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
             raise RefusedError("\n".join([heading, *map(str, faults)]))
-        judgement, login_note = await self.risks.judge_restored_specs(survey)
+        (judgement, login_note), losses = await asyncio.gather(
+            self.risks.judge_restored_specs(survey), self.risks.judge_rollback(survey, accepted_losses)
+        )
         deploy = replace(deploy, unchecked=bool(survey.unreachable), login_note=login_note)
         notes = kept_policy_notes(workloads_of(stack_of(target.spec), ""), survey.workloads)
         if spec.contents.backup != stack_of(target.spec).contents.backup:
             notes += (f"stack {spec.name} {KEEPS_POLICY}",)
         remarks = (*as_notes(notes), *judgement.remarks, *losses.remarks)
-        return Rollback(spec, deploy, with_notes(await self.plan(survey, ApplyOptions()), {spec.key: remarks}), outside)
+        plan = with_notes(await self.plan(survey, ApplyOptions()), {spec.key: remarks})
+        return Rollback(spec, deploy, plan, outside, losses)
 
     async def check_rollback(self, document: SpecDocument) -> str:
         """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable.
@@ -235,29 +245,27 @@ class StackRequests:
             raise NotReadyError(survey.unreachable)
         faults: list[Fault] = []
         if not is_automatic(document):  # that has passed `rollback_obstacle`
-            faults += (*stack_faults(survey, adopt=False), *(await self.risks.judge_rollback(survey)).faults)
+            faults += (*stack_faults(survey, adopt=False), *await self.risks.repeat_faults(survey))
         return "; ".join(map(str, [*faults, *await self._data_faults(survey)]))
 
     async def rollback_obstacle(self, document: SpecDocument, spec: StackSpec, deploy: Deploy) -> str:
-        """Why skep must not start this rollback by itself, or "": it would cost a guarded database."""
-        if not _has_guard(stack_of(document.spec)):
-            return ""
+        """Why skep must not start this rollback by itself, or "": it would cost data."""
         survey = replace(await self.survey(spec, [spec]), rollback=deploy)
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
-        return (await self.risks.judge_rollback(survey)).obstacle
+        remarks = (await self.risks.judge_rollback(survey)).remarks
+        return next((remark.text for remark in remarks if remark.severity is Severity.BLOCKED), "")
 
     async def admit_retry(self, spec: StackSpec, rollback: Deploy | None) -> None:
         """Raise RefusedError if repeating the newest deploy would harm data."""
-        if _has_guard(spec) or any(one.mounts for one in workloads_of(spec, "")):
-            await self._require_safe_retry(replace(await self._survey_stored(spec), rollback=rollback))
+        await self._require_safe_retry(replace(await self._survey_stored(spec), rollback=rollback))
 
     async def admit_resume(self, document: SpecDocument) -> None:
-        """Raise RefusedError if the deploy that a pause has kept waiting would delete a guarded database."""
+        """Raise RefusedError if the deploy that a pause has kept waiting would delete data."""
         if document.paused is None or document.removed or document.fault or current_deploy(document).succeeded:
             return
         spec = stack_of(document.spec)
-        if _has_guard(spec) and (faults := await self.risks.repeat_faults(await self._survey_stored(spec))):
+        if faults := await self.risks.repeat_faults(await self._survey_stored(spec)):
             raise RefusedError("\n".join([f"cannot resume {spec.key}:", *map(str, faults)]))
 
     async def _require_safe_retry(self, survey: StackSurvey) -> None:
@@ -310,9 +318,6 @@ class StackRequests:
 
         Admission is repeated under the lock, because another deploy may have come since the stack was `admitted`.
         """
-        last = await self.risks.judge_again(admitted, options)
-        if last.blocks:
-            raise InvalidError(last.blocks)
         cluster = await self.surveyor.locate(spec, request)
         async with self.objects.lock(cluster):
             if if_generation is not None:
@@ -354,8 +359,7 @@ class StackRequests:
                     generation = (await store(survey.spec, deploy, outside, delivery)).generation
             if delivery and plan.change == "unchanged":
                 await self.catalog.change_delivery(spec.key, lambda _: delivery)
-        change = ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
-        return with_notes(change, {spec.key: last.remarks})
+        return ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
 
     async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:
         """Keep the request's registry logins for the reconciler.
@@ -590,11 +594,6 @@ class StackRequests:
         earlier = earlier_settings(survey.before.history if survey.before else (), running)
         originals = (await self.services.observations.record(survey.spec.key)).volume_originals
         return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
-
-
-def _has_guard(spec: StackSpec) -> bool:
-    """Whether skep guards the databases that one of the stack's services has outside its volumes."""
-    return any(service.options.unsaved == "block" for service in spec.contents.services)
 
 
 def _changes_of(stack: str, plan: PlanView) -> tuple[str, ...]:

@@ -1,32 +1,31 @@
 """Finds the risks of a stack's deploy. Every road comes here, and `planner/stacks/risks.py` has their rules."""
 
+import asyncio
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from skep.controller.admission.data_risks import DataRisks
 from skep.controller.admission.database_versions import DatabaseChange
-from skep.controller.node_facts.mounts import may_have_data, no_container
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.failed_images import failed_image_risks
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.unsaved.guard import Release
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.doctor import AnonymousMount
 from skep.model.errors import Fault
 from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.views import PLAIN, ApplyOptions
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
-from skep.planner.releases.rollback_losses import RollbackLosses, rollback_losses
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.stacks import brokers
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
+from skep.planner.unsaved.fills import dropped_database_risks
+from skep.planner.unsaved.settlements import Verdict
 from skep.planner.volumes.database_logins import LoginChange, login_note
-from skep.planner.volumes.live_containers import LiveContainer, unsaved_of
-from skep.planner.volumes.real_mounts import MountReport, file_risks, removal_risks
 from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import (
     folder_volumes,
@@ -50,40 +49,20 @@ class StackRisks:
 
     async def judge(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
         """Judge all risks of an admitted stack."""
-        if options.is_dry_run:
-            await self._of_guarded(survey, options)  # `_of_containers` recalls what this search finds
-        risks = [*await self._of_specs(survey, options), *await self._of_containers(survey, options)]
-        return judge_risks(survey.spec.name, risks, _acceptance(survey, options))
-
-    async def judge_again(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
-        """Judge the guarded databases right before the deploy is stored. One may have appeared during its build."""
-        return judge_risks(survey.spec.name, await self._of_guarded(survey, options), _acceptance(survey, options))
+        of_specs, verdict = await asyncio.gather(self._of_specs(survey, options), self._of_containers(survey, options))
+        risks = [*of_specs, *verdict.risks]
+        return judge_risks(survey.spec.name, risks, _acceptance(survey, options), verdict.settlement)
 
     async def repeat_faults(self, survey: StackSurvey) -> list[Fault]:
-        """The guarded databases that a retry or a resume would delete. Its deploy was judged before they existed."""
-        risks = await self._of_guarded(survey, PLAIN)
-        return [Fault(risk.text) for risk in risks if risk.kind is RiskKind.GUARDED_DATABASE_LOST]
+        """The data that a retry or a resume would delete. Its deploy was judged before that existed."""
+        risks = (await self._of_containers(replace(survey, is_repeat=True), PLAIN)).risks
+        return [Fault(f"{risk.text}. {risk.remedy}") for risk in risks if risk.deletes_data]
 
-    async def _of_guarded(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
-        is_guarded = any(unsaved_of(spec) == "block" for spec in (*survey.workloads, *survey.deployed()))
-        return await self._of_containers(survey, options, is_last=True) if is_guarded else []
-
-    async def judge_rollback(self, survey: StackSurvey) -> RollbackLosses:
-        """Find the databases that a rollback would delete, or leave without their volume.
-
-        A rollback is urgent, so this looks only at the services that it ends, and waits only for guarded ones.
-        """
-        mounts = self.data.mounts
-        deployed = survey.deployed()
-        report = MountReport()
-        if survey.manager and (mounts.has_found_files or any(unsaved_of(spec) == "block" for spec in deployed)):
-            ended = {*await self._replaced(survey, PLAIN), *survey.pruned()}
-
-            def is_searched(container: LiveContainer) -> bool:
-                return container.unsaved == "block" and mounts.is_stale(container)
-
-            report = await mounts.for_request(survey.cluster.name, ended, wanted=no_container, searched=is_searched)
-        return rollback_losses(report, deployed, survey.workloads, survey.site)
+    async def judge_rollback(self, survey: StackSurvey, accepted: Collection[str] = ()) -> Judgement:
+        """Judge the data that a rollback would delete, or leave without its volume. Nothing else blocks a rollback."""
+        verdict = await self._of_containers(survey, PLAIN)
+        risks = [*verdict.risks, *dropped_database_risks(survey.deployed(), survey.workloads)]
+        return judge_risks(survey.spec.name, risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement)
 
     async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
         """Judge the risks that need no look into containers. This suits a stack with errors."""
@@ -173,46 +152,36 @@ class StackRisks:
         moves = moves_into(swaps.get(RiskKind.VOLUME_REPLACED, VolumeSwap()), survey.spec.name, folder.invalid)
         return [possible_move_risk(moves)] if moves.added else []
 
-    async def _of_containers(self, survey: StackSurvey, options: ApplyOptions, *, is_last: bool = False) -> list[Risk]:
-        """The risks of files in anonymous volumes, and of databases in the containers' layers.
-
-        A look may need a job. So a user waits only for the services that may change, and only for a limited time. The
-        layers of guarded services are searched in the background, and only the check that `is_last` waits for that.
-        """
-        mounts = self.data.mounts
-        pruned = survey.pruned()
-        changed = {*_changed_services(survey), *pruned}
-        is_push = options.road is Road.PUSH
-        may_move = is_push or options.resolve
-        guarded = {spec.name for spec in survey.workloads if unsaved_of(spec) == "block"}
-        guarded = guarded if may_move or survey.spec.resolve_image == "always" else guarded & changed
-        guarded |= {spec.name for spec in survey.deployed() if unsaved_of(spec) == "block" and spec.name in pruned}
-        is_thorough = may_move or mounts.has_found_files
-        names = {spec.name for spec in survey.workloads if is_thorough and spec.name in survey.services}
-        names |= changed | guarded
-        look = mounts.look if is_push else mounts.for_request
-
-        def is_wanted(container: LiveContainer, known: Sequence[AnonymousMount] | None) -> bool:
-            if is_last:
-                return False
-            return may_have_data(container, known) if container.service.name in changed else container.has_data
-
-        def is_searched(container: LiveContainer) -> bool:
-            if is_last:
-                return container.service.name in guarded and mounts.is_stale(container)
-            return mounts.has_database(container)
-
-        report = await look(survey.cluster.name, names, wanted=is_wanted, searched=is_searched)
-        if not is_last:
-            mounts.hurry(container for container in report.containers if container.service.name in guarded)
-        has_files = report.databases or any(files.is_guarded for files in report.files)
-        replaced = await self._replaced(survey, options) if has_files else set()
-        affected = (spec for spec in survey.workloads if spec.name in changed | replaced)
-        risks = [risk for spec in affected for risk in file_risks(report, spec, is_replaced=spec.name in replaced)]
-        return [*risks, *(risk for name in pruned for risk in removal_risks(report, name))]
+    async def _of_containers(self, survey: StackSurvey, options: ApplyOptions) -> Verdict:
+        """The risks of the data in the containers that the deploy ends, and the fills of its new volumes."""
+        if survey.cluster.kind in CONTAINER_CLUSTERS:
+            return Verdict()
+        may_move = options.road is Road.PUSH or options.resolve or survey.spec.resolve_image == "always"
+        is_repeat = survey.rollback is not None or survey.is_repeat
+        candidates = {*_changed_services(survey)}
+        if may_move or is_repeat:  # the tags are looked up first only if that may save the search
+            candidates = (
+                {spec.name for spec in survey.workloads} if candidates else await self._replaced(survey, options)
+            )
+        is_rebuild = options.road is Road.RECOVERY
+        release = Release(
+            survey.cluster.name,
+            survey.workloads,
+            [name for name in sorted(candidates) if name in survey.services or survey.own_workload(name)],
+            partial(self._replaced, survey, options),
+            survey.pruned(),
+            live=None if is_repeat or is_rebuild or survey.manager is None else survey.services,
+            choices=options.fills,
+            searches=not (options.deploy_follows or is_rebuild),
+            is_rollback=survey.rollback is not None,
+            unreachable=survey.unreachable,
+        )
+        return await self.data.unsaved.of_release(release)
 
     async def _replaced(self, survey: StackSurvey, options: ApplyOptions) -> set[str]:
-        """The services that lose a container in the deploy."""
+        """The services that lose a container in the deploy. Without a manager, any changed one may."""
+        if survey.manager is None or not survey.services:
+            return {*_changed_services(survey)}
         preview = replace(self.services, images=replace(self.services.images, options=options, failed={}))
         resolve = not survey.rollback and (options.resolve or survey.spec.resolve_image == "always")
         plans = await preview.plan(survey, resolve=resolve)

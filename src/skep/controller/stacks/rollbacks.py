@@ -6,7 +6,7 @@ neither remove `cache` nor keep the new image. So each deploy stores the orphane
 over, as it found them. They are called *displaced*.
 
 Three things do not go back, since that could harm data: jobs and other services with `rollback: keep`, the backup
-policies, and `unsaved`, which guards a database outside a volume.
+policies, `unsaved`, and the mounts of volumes that were filled with a container's files.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -27,12 +27,14 @@ from skep.model.remarks import Remark
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackOrigin, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
+from skep.model.unsaved import Fill
 from skep.model.views import ServicePlanView
 from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
 from skep.planner.stacks.before_release import data_note
 from skep.planner.stacks.objects import data_of, external
+from skep.planner.unsaved.fills import filled_mounts, with_mounts
 from skep.specs.canonical import to_json
 from skep.specs.stack_service import workload_of
 from skep.store.documents import SpecDocument, readable, spec_of
@@ -68,11 +70,15 @@ def displaced(survey: StackSurvey, wanted: WorkloadSpec, record: Record) -> Disp
 
 
 def restored(
-    document: SpecDocument, target: Revision, owned: Mapping[str, SpecDocument], records: Mapping[str, Record]
+    document: SpecDocument,
+    target: Revision,
+    owned: Mapping[str, SpecDocument],
+    records: Mapping[str, Record],
+    fills: Sequence[Fill],
 ) -> tuple[StackSpec, Deploy]:
     """The spec and deploy that return to a revision. They remove only the services that were added since.
 
-    `owned` are the stack's workloads, and `records` their records, by service.
+    `owned` are the stack's workloads, and `records` their records, by service. The mounts of the `fills` stay.
     """
     spec = stack_of(target.spec)
     running = {name: one for name, one in owned.items() if not (one.removed or one.fault)}
@@ -90,7 +96,7 @@ def restored(
     images = {name: image for name, image in images.items() if name not in {*kept, *pruned}}
     contents = replace(spec.contents, services=with_kept_services(services, kept))
     contents = with_objects(contents, contents_of(document.history))
-    contents = _with_current_guards(contents, stack_of(document.spec).contents)
+    contents = _with_current_guards(contents, stack_of(document.spec), fills)
     spec = _with_current_policies(replace(spec, prune=False, contents=contents), document, running)
     note = data_note(spec.name, spec.contents.backup, document.history, target.generation)
     jobs = tuple(sorted({*_kept_jobs(document, running), *completed}))
@@ -192,14 +198,15 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
         )
 
 
-def _with_current_guards(contents: StackContents, current: StackContents) -> StackContents:
-    """Give the restored services their newest `unsaved`, so that a rollback does not lift the guard of a database."""
-    newest = {service.name: service.options for service in current.services}
+def _with_current_guards(contents: StackContents, current: StackSpec, fills: Sequence[Fill]) -> StackContents:
+    """Give the restored services their newest `unsaved`, and the volumes into which their files have moved."""
+    newest = {service.name: service for service in current.contents.services}
     services = []
     for service in contents.services:
-        guards = newest.get(service.name, service.options)
-        options = replace(service.options, unsaved=guards.unsaved, unsaved_paths=guards.unsaved_paths)
-        services.append(replace(service, options=options))
+        now = newest.get(service.name, service)
+        options = replace(service.options, unsaved=now.options.unsaved, unsaved_paths=now.options.unsaved_paths)
+        body = with_mounts(service.body, filled_mounts(f"{current.name}_{service.name}", now.body, fills))
+        services.append(replace(service, body=body, options=options))
     return replace(contents, services=tuple(services))
 
 

@@ -92,19 +92,12 @@ def _choice(mount: _Mount, *, needs_mount: bool) -> str:
 
 
 def volume_warnings(before: Stack, after: Stack) -> Iterator[str]:
-    """Name the volumes that lose their last mount, and the new ones that hide a folder of a running service."""
+    """Name the volumes that lose their last mount."""
     old = {mount.name: mount for mount in _mounts(before)}
     new = {mount.name: mount for mount in _mounts(after)}
     for name, mount in old.items():
         if name not in new:
             yield f"{mount.service} no longer has the volume {name} at {mount.target}. Its data stays on the hosts"
-    mounted = {(mount.service, mount.name) for mount in _mounts(before)}
-    for mount in _mounts(after):
-        if (mount.service, mount.name) not in mounted and mount.service in before.project.section("services"):
-            advice = 'To keep them, see "Keep the files of a running container" in docs/deploy.md before you deploy'
-            rescue = "For a database, `skep status` names the way"
-            lost = f"the files that {mount.service} has written in {mount.target}"
-            yield f"the new volume {mount.name} does not get {lost}. {advice}. {rescue}"
 
 
 def _mounts(stack: Stack) -> Iterator[_Mount]:

@@ -27,7 +27,7 @@ COPIES_FOLDER = "project"
 PASSWORDS_ORIGIN = "the passwords of the copies"
 """The origin of the stack's variables, if the project has no `.env`."""
 
-_SETTINGS = {"compose": True, "unsaved": "block"}
+_SETTINGS = {"compose": True}
 """The `x-skep` of every new stack."""
 _STEM_MAX = 60
 """Leaves room for a number in a secret's name."""

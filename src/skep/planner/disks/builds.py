@@ -14,6 +14,7 @@ from skep.model.engine import Container
 from skep.model.images import repository
 from skep.model.saved_builds import BuildBackupRecord
 from skep.model.sets import StackTransferKind, StackTransferRecord
+from skep.model.unsaved import KEPT_PREFIX
 from skep.planner.builds import newest_announced
 from skep.planner.render.container_spec import TASK_LABEL
 
@@ -27,7 +28,11 @@ CLOCKS_APART_S = 300.0
 def ended_tasks(containers: Sequence[Container], held: Sequence[HeldImage]) -> list[Container]:
     """The containers of ended tasks that hold one of these builds. Swarm keeps a few, and never starts them again."""
     ids = {image.id for image in held if any(map(is_build, image.tags))}
-    tasks = (container for container in containers if TASK_LABEL in container.labels)
+    tasks = (
+        container
+        for container in containers
+        if TASK_LABEL in container.labels and not container.name.startswith(KEPT_PREFIX)
+    )
     return [container for container in tasks if container.state == "exited" and container.image_id in ids]
 
 

@@ -1,4 +1,4 @@
-"""Finds files in containers' anonymous volumes, and databases in their layers: the job, its parser, and the finding."""
+"""Searches containers' layers and anonymous volumes for data: the script, its parser, and the finding."""
 
 import json
 import posixpath
@@ -6,23 +6,35 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from skep.model.doctor import AnonymousMount, Check, CheckResult, ContainerFiles, DatabaseFile, Finding, Obstacle
+from skep.model.doctor import (
+    AnonymousMount,
+    Check,
+    CheckResult,
+    ContainerFiles,
+    DatabaseFile,
+    Finding,
+    Obstacle,
+    UploadFolder,
+)
 from skep.model.engine import Node
 from skep.model.json import JsonObject
 from skep.model.logs import LogLine
 from skep.planner.doctor.output import absence
-from skep.planner.doctor.requests import FIND_DATA, Target, host_job
-from skep.planner.volumes.real_mounts import MountReport, UnsavedDatabases
-from skep.planner.volumes.unsaved_databases import CONTROL_FILES, COPY_MARK, SQLITE_ENDINGS
-
-ENTRYPOINT_S = 10
-"""The time after a container's start in which its entrypoint may `chown` the image's files.
-
-A later change of an inode counts as a write, since `tar` writes old times.
-"""
+from skep.planner.doctor.requests import FIND_DATA, HOST_MOUNT, Target, host_job
+from skep.planner.unsaved import texts
+from skep.planner.unsaved.data_folders import (
+    BROWSER_PROFILE,
+    CODE,
+    CONTROL_FILES,
+    ENTRYPOINT_S,
+    NO_UPLOADS,
+    SQLITE_ENDINGS,
+    UPLOADS,
+)
+from skep.planner.unsaved.reports import MountReport
 
 _SQLITE_NAMES = " -o ".join(f"-name '*{ending}'" for ending in SQLITE_ENDINGS)
-_CONTROL_PATHS = " -o ".join(f"-path '*/{path}'" for path in CONTROL_FILES)
+_DATABASE_NAMES = " -o ".join((_SQLITE_NAMES, "-name '*-wal'", *(f"-path '*/{path}'" for path in CONTROL_FILES)))
 
 _FIND_DATABASES = rf"""
 is_sqlite() {{
@@ -33,16 +45,15 @@ has_image_files() {{
         grep -q .
 }}
 find_databases() {{
-    (cd "$2" && find . -xdev -type f -size +0 \( {_SQLITE_NAMES} -o -name '*-wal' -o {_CONTROL_PATHS} \)) |
+    (cd "$2" && find . -xdev -type f -size +0 -newer "$before" \( {_DATABASE_NAMES} \)) |
     while IFS= read -r file; do
-        is_written "$2/$file" "$start" || continue
         file=${{file#./}}
         case ${{file%-wal}} in
-            {"|".join(f"*{ending}" for ending in SQLITE_ENDINGS)}) is_sqlite "$2/${{file%-wal}}" || continue ;;
+            {"|".join(f"*{ending}" for ending in SQLITE_ENDINGS)}) is_sqlite "$3/${{file%-wal}}" || continue ;;
             *) [ "${{file%-wal}}" = "$file" ] || continue ;;
         esac
         folder=$3 rest=$file depth=0 own=-
-        while [ ! -e "$folder/Local State" ] || continue 2; do
+        while [ ! -e "$folder/{BROWSER_PROFILE}" ] || continue 2; do
             [ $own = - ] && ! has_image_files "$folder" && own=$depth
             case $rest in */*) ;; *) break ;; esac
             folder=$folder/${{rest%%/*}} rest=${{rest#*/}} depth=$((depth + 1))
@@ -54,8 +65,41 @@ find_databases() {{
 """`find_databases PLACE WRITTEN WHOLE` prints the files of databases in the folder WRITTEN.
 
 WHOLE is the same tree with the files of the image. A line has the depth of the outermost folder around the file that
-has none of those, or `-`. A profile of Chromium is skipped, and has a file `Local State`.
+has none of those, or `-`. A profile of Chromium is skipped.
 """
+
+_FIND_UPLOADS = rf"""
+has_code() {{
+    find "$1" -maxdepth 1 -type f ! -newer "$before" ! -name index.php | grep -qE '{CODE}'
+}}
+came_with_code() {{
+    find "$1$2" -type f -newer "$started" | grep -q . && return 1
+    around=$2
+    until find "$1$around" -maxdepth 1 -type f -newer "$before" | grep -qE '{CODE}'; do
+        [ -n "$around" ] || return 1
+        around=${{around%/*}}
+    done
+}}
+list_uploads() {{
+    (cd "$1" && find . -xdev -type f -size +0 -newer "$before") | root=$2 depth=$3 awk '
+        BEGIN {{ root = ENVIRON["root"]; uploads = "{UPLOADS}" ENVIRON["depth"] }}
+        {{ path = root substr($0, 2) }}
+        match(path, uploads) && tolower(path) !~ "{NO_UPLOADS}" {{
+            folder = substr(path, length(root) + 1, RSTART + RLENGTH - length(root) - 2)
+            if (!seen[folder]++) print folder
+        }}'
+}}
+find_uploads() {{
+    list_uploads "$2" "$4" '' | while IFS= read -r folder; do
+        came_with_code "$2" "$folder" && continue
+        if ! has_code "$3$folder"; then printf '%s\n' "$folder"; continue; fi
+        list_uploads "$2" "$4" '[^/]+/' | while IFS= read -r inner; do
+            case $inner in "$folder"/*) has_code "$3$inner" || printf '%s\n' "$inner" ;; esac
+        done
+    done | while IFS= read -r folder; do printf 'uploads %s %s .%s\n' "$id" "$1" "$folder"; done
+}}
+"""
+"""`find_uploads PLACE WRITTEN WHOLE ROOT` prints the folders with uploads. ROOT is the path of a volume, or empty."""
 
 _FIND_LAYER = r"""
 find_layer() {
@@ -85,27 +129,19 @@ changes would take seconds, and stall health checks.
 MOUNTS_SCRIPT = rf"""
 {FIND_DATA}
 is_written() {{
-    find "$1" -type f -newer "$2" | grep -q . && return
-    find "$1" -type f -exec stat -c '%Y %Z' {{}} + | awk -v start="$(stat -c %Y "$2")" '
+    find "$1" -type f ! -name '.*_history' -newer "$2" | grep -q . && return
+    find "$1" -type f ! -name '.*_history' -exec stat -c '%Y %Z' {{}} + | awk -v start="$(stat -c %Y "$2")" '
         $1 >= start || $2 > start + {ENTRYPOINT_S} {{ found = 1 }} END {{ exit !found }}'
 }}
 {_FIND_DATABASES}
+{_FIND_UPLOADS}
 {_FIND_LAYER}
-find_copies() {{
-    for mark in volumes/*/_data/{COPY_MARK}"$(printf %.12s "$id")"; do
-        [ -f "$mark" ] || continue
-        grep -q '"Paused":true' "containers/$id/config.v2.json" || continue
-        copy=${{mark#volumes/}}
-        find "$1" -xdev -type f -newer "$mark" | grep -q . && age=outdated || age=current
-        echo "copy $id ${{copy%%/*}} $age"
-    done
-}}
-before=$(mktemp)
+before=$(mktemp) started=$(mktemp)
 [ -n "$data" ] && cd "$data" && for id in "$@"; do
     start=containers/$id/hostname
     [ -e "$start" ] && mounts=$(grep -o '"MountPoints":.*' "containers/$id/config.v2.json") || continue
-    echo "container $id"
     touch -d "@$(($(stat -c %Y "$start") - 1))" "$before"
+    touch -d "@$(($(stat -c %Y "$start") + {ENTRYPOINT_S}))" "$started"
     printf '%s\n' "$mounts" | grep -oE '"Destination":"([^"\\]|\\.)*"(,"RW":[a-z]+,"Name":"[^"]*")?' |
     while read -r mount; do
         case $mount in *'"Name":"'*) ;; *) echo "unread $id"; continue ;; esac
@@ -116,24 +152,27 @@ before=$(mktemp)
         [ -d "$files" ] || echo "unread $id"
         is_written "$files" "$start" && state=written
         printf 'mount %s %s %s %s\n' "$id" "$name" $state "$path"
-        [ $state = written ] && find_databases "$name" "$files" "$files" && find_copies "$files"
+        [ $state = written ] || continue
+        find_databases "$name" "$files" "$files"
+        path=${{path#?}}
+        find_uploads "$name" "$files" "$files" "${{path%?}}"
     done
     find_layer || continue
     find_databases layer "$layer" "$whole"
-    find_copies "$layer"
+    find_uploads layer "$layer" "$whole" ''
     echo "layer $id"
 done 2>/dev/null
-rm -f "$before"
+rm -f "$before" "$started"
 echo end
 """
-"""Prints each anonymous volume of the containers, whether it has been written to, their databases, and their copies.
+"""Prints each anonymous volume of the containers, whether it has been written to, their databases, and their uploads.
 
 The arguments are IDs of containers. Docker writes `hostname` just before a container starts, and the files that it
 has copied from the image keep their times. `config.v2.json` also has the variables, which must not reach the log.
 """
 
 _DATABASE = re.compile(r"database (\w+) (-|\d+) (.+)")
-_COPY = re.compile(r"copy (\S+) (current|outdated)")
+_UPLOADS = re.compile(r"uploads (\w+) \.(.*)")
 _MOUNT = re.compile(r'mount (\w+) (written|unused) ("(?:[^"\\]|\\["\\/bfnrt]|\\u[0-9a-f]{4})*")')
 
 
@@ -142,8 +181,21 @@ def mounts_job(containers: Collection[str], target: Target) -> JsonObject:
     return host_job(target, MOUNTS_SCRIPT, sorted(containers))
 
 
+def mounts_container(containers: Collection[str], image: str) -> JsonObject:
+    """The plain container that runs MOUNTS_SCRIPT. It starts several times faster than a job."""
+    host: JsonObject = {"NetworkMode": "none", "Mounts": [HOST_MOUNT], "LogConfig": {"Type": "json-file"}}
+    return {
+        "Image": image,
+        "User": "0:0",
+        "Entrypoint": ["sh", "-c", MOUNTS_SCRIPT, "doctor"],
+        "Cmd": sorted(containers),
+        "Healthcheck": {"Test": ["NONE"]},
+        "HostConfig": host,
+    }
+
+
 def container_files(log: Sequence[LogLine]) -> dict[str, ContainerFiles] | None:
-    """Parse the job's log into the files of each container that was read, by ID. None until it is complete."""
+    """The files of each container that the script has read whole, by ID. None until it is complete."""
     lines = [line.text for line in log if not (line.stderr or line.unfinished)]
     if "end" not in lines:
         return None
@@ -152,12 +204,7 @@ def container_files(log: Sequence[LogLine]) -> dict[str, ContainerFiles] | None:
         kind, _, rest = line.partition(" ")
         id, _, details = rest.partition(" ")
         by_container[id].append(f"{kind} {details}".removesuffix(" "))
-    found = {id: _files_of(own) for id, own in by_container.items() if "container" in own}
-    return {
-        id: files
-        for id, files in found.items()
-        if "unread" not in by_container[id] or files.databases or any(mount.is_written for mount in files.mounts)
-    }
+    return {id: _files_of(own) for id, own in by_container.items() if "layer" in own and "unread" not in own}
 
 
 def _files_of(lines: Sequence[str]) -> ContainerFiles:
@@ -168,9 +215,12 @@ def _files_of(lines: Sequence[str]) -> ContainerFiles:
     )
     roots = {"layer": "/"} | {mount.volume: mount.path for mount in mounts}
     databases = (_database(roots[place], *rest) for place, *rest in _matches(_DATABASE, lines) if place in roots)
-    copies = _matches(_COPY, lines)
-    current = {volume for volume, _ in copies} - {volume for volume, age in copies if age == "outdated"}
-    return ContainerFiles(mounts, tuple(dict.fromkeys(databases)), "layer" in lines, frozenset(current))
+    uploads = (
+        UploadFolder(roots[place].rstrip("/") + folder, roots[place])
+        for place, folder in _matches(_UPLOADS, lines)
+        if place in roots
+    )
+    return ContainerFiles(mounts, tuple(dict.fromkeys(databases)), tuple(uploads))
 
 
 def _matches(pattern: re.Pattern[str], lines: Sequence[str]) -> list[tuple[str, ...]]:
@@ -183,22 +233,20 @@ def _database(root: str, depth: str, path: str) -> DatabaseFile:
 
 
 def mount_finding(node: Node, report: MountReport) -> Finding:
-    """The finding about the files in a node's anonymous volumes, and about its databases outside volumes.
-
-    Guarded files fail the check. The others are only named, since a site that has passed so far must keep passing.
-    """
-    report = report.on([node.id])
-    found = {files.cause: files for files in report.files}
-    remedies = [files.remedy for files in found.values() if files.is_guarded or isinstance(files, UnsavedDatabases)]
-    unseen = (report.unseen.get(container.id) for container in report.containers)
+    """The finding about a node's files outside named volumes. Data fails the check, and a cache is only named."""
+    report = report.of(node_id=node.id)
     result = CheckResult.OK
-    detail = "no service has files in an anonymous volume"
+    detail = "no service has data outside its named volumes"
     advice = ""
-    if found:
-        result = CheckResult.FAILED if any(files.is_guarded for files in report.files) else CheckResult.WARNING
-        detail = "; ".join(found)
-        advice = "; ".join(remedies) or "to keep such files, mount a named volume there"
-    elif why := absence(node) or next(filter(None, unseen), None):
+    if report.finds or report.caches:
+        result = CheckResult.FAILED if report.finds else CheckResult.WARNING
+        detail = "; ".join(dict.fromkeys((*map(texts.cause, report.finds), *(cache.cause for cache in report.caches))))
+        advice = (
+            ". ".join(dict.fromkeys(map(texts.remedy, report.finds)))
+            or "To keep such files, mount a named volume there"
+        )
+        advice = advice[0].lower() + advice[1:]
+    elif why := absence(node) or next((unseen.why for unseen in report.unseen), None):
         result = CheckResult.NOT_CHECKED if why.obstacle is Obstacle.ABSENT else CheckResult.UNKNOWN
         detail = why.message
     return Finding(Check.MOUNTS, result, detail, advice, node.name, node.id)

@@ -103,6 +103,11 @@ def _is_same(disk: DiskUse, other: DiskUse) -> bool:
     return disk.size_bytes == other.size_bytes and abs(disk.level - other.level) <= 1
 
 
+def flushed(log: Sequence[LogLine]) -> bool | None:
+    """True once `flush_job` has succeeded."""
+    return any(line.text == "flushed" for line in log) or None
+
+
 def host_network(log: Sequence[LogLine]) -> HostNetwork | None:
     """The result of `network_job`. None until it is complete."""
     if not _has_line(log, "end"):

@@ -66,6 +66,8 @@ for _ in $(seq {LIFE_S}); do echo tick; sleep 1; done
 The arguments are names of volumes. The times of the ticks in the log show the node's clock.
 """
 
+FLUSH_SCRIPT = "sync -f /volume && echo flushed"
+
 NETWORK_SCRIPT = rf"""
 addresses=$(ip -o address show) && routes=$({LIST_ROUTES}) || exit
 echo "$addresses" | awk '$3 ~ /^inet/ {{ print "address", $4 }}'
@@ -127,6 +129,12 @@ class Target:
 def disk_job(target: Target) -> JsonObject:
     """The job that only measures the disks."""
     return _service(target, DISK_SCRIPT, (), {"Mounts": [DISK_MOUNT]})
+
+
+def flush_job(target: Target, volume: str) -> JsonObject:
+    """The job that writes the file system of a volume to its disk."""
+    mount: Json = {"Type": "volume", "Source": volume, "Target": "/volume", "VolumeOptions": {"NoCopy": True}}
+    return _service(target, FLUSH_SCRIPT, (), {"Mounts": [mount]})
 
 
 def node_job(target: Target, volumes: Collection[str]) -> JsonObject:

@@ -131,6 +131,14 @@ def early_leavers(effects: Sequence[DrainEffectView], services: Sequence[Service
     return {effect.service for effect in effects if effect.effect == "replace" and not effect.volumes}
 
 
+def losses(effects: Sequence[DrainEffectView]) -> str:
+    """Describe the effects that need --accept-loss, and that flag. Empty if none needs it."""
+    losing = [effect for effect in effects if effect.loses_files]
+    flags = " ".join(f"--accept-loss {effect.service}" for effect in losing)
+    details = "; ".join(f"{effect.service}: {effect.detail}" for effect in losing)
+    return f"{details}. To delete the data and go on, repeat the command with `{flags}`" if losing else ""
+
+
 def harm(effects: Sequence[DrainEffectView]) -> str:
     """Describe the effects that need --force, with all others that leave data behind. Empty if none needs it."""
     if not any(effect.needs_force for effect in effects):

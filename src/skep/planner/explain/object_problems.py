@@ -6,7 +6,7 @@ report.
 """
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, field, replace
 
 from skep.model import suggest
@@ -425,7 +425,7 @@ def _spec_words(facts: ObjectFacts) -> dict[str, str]:
     }
 
 
-def listing(names: list[str]) -> str:
+def listing(names: Sequence[str]) -> str:
     """Name the first few, and count the rest: `web.1, web.2, web.3 and 4 more`."""
     more = len(names) - NAMES_SHOWN
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

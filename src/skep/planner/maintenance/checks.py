@@ -85,7 +85,10 @@ def outages_of(node: Node, swarm: SwarmData, effects: Sequence[DrainEffectView])
     lasting += (replace(effect, detail=f"its runs wait for volume {', '.join(effect.volumes)}") for effect in idle)
     short = short_services(swarm)
     sound = {service.name for service in swarm.services if is_settled(service) and service.id not in short}
-    return (*own, *(_outage(one, is_sound=one.service in sound) for one in lasting if one.needs_force))
+    return (
+        *own,
+        *(_outage(one, is_sound=one.service in sound) for one in lasting if one.needs_force or one.loses_files),
+    )
 
 
 def no_spare(node: Node, nodes: Sequence[Node]) -> str:
@@ -185,6 +188,11 @@ def version_warning(names: Sequence[str], before: str, after: str, *, is_past: b
     if bool(OTHER_ENCRYPTION.match(before)) != bool(OTHER_ENCRYPTION.match(after)):
         return f"{change}. Encrypted overlay networks pass no traffic between Engines 29.0 to 29.2.0 and all others"
     return f"{change}, another major version. Read its release notes" if old != new else ""
+
+
+def losses_of(outages: Sequence[NodeOutage]) -> str:
+    """The flags that would accept the data that these outages delete, or ""."""
+    return " ".join(f"--accept-loss {outage.service}" for outage in outages if outage.loses_files)
 
 
 def skip_reason(outages: Sequence[NodeOutage], *, are_allowed: bool) -> str:

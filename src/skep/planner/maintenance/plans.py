@@ -13,8 +13,8 @@ from skep.model.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
 from skep.planner.maintenance.domains import domain_outages
+from skep.planner.unsaved.reports import MountReport
 from skep.planner.urls.proxies import proxies_of
-from skep.planner.volumes.real_mounts import MountReport
 from skep.planner.volumes.sites import SwarmData
 
 Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]
@@ -93,7 +93,7 @@ def plan(request: RoundRequest, survey: RoundSurvey) -> RoundPlan:
     warnings += (*_restart_warnings(hosts), *_version_warnings(hosts))
     if taken and len(swarm.nodes) > 1 and not survey.can_probe:
         warnings += (NO_PROBE,)
-    warnings += tuple(survey.mounts.on({node.id for node in taken}).cautions)
+    warnings += tuple(dict.fromkeys(note for node in taken for note in survey.mounts.of(node_id=node.id).notes))
     obstacles = () if request.group else tuple(_obstacles(request, survey, taken))
     proxy_nodes = tuple(proxy.node for proxy in proxies_of(survey.swarm))
     return RoundPlan(request.cluster, tuple(nodes), warnings, obstacles, tuple(survey.urls), tuple(down), proxy_nodes)
@@ -179,6 +179,7 @@ def _obstacles(request: RoundRequest, survey: RoundSurvey, taken: Sequence[Round
         if node.id in survey.faults:
             yield f"node {node.name}: {survey.faults[node.id]}"
         if losses := [str(outage) for outage in node.outages if outage.loses_files]:
-            yield f"node {node.name}: {'; '.join(losses)}. To go on without the node, use --ignore {node.name}"
+            ways = f"To go on without the node, use --ignore {node.name}. To delete the data and go on, use"
+            yield f"node {node.name}: {'; '.join(losses)}. {ways} `{checks.losses_of(node.outages)}`"
         elif not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
             yield f"node {node.name} needs --force: {'; '.join(harm)}"

@@ -267,13 +267,14 @@ def ended(stored: StoredRound, now_s: float) -> StoredRound:
     return _with_round(stored, state=state, node_id="", ended_s=now_s)
 
 
-def resumed(stored: StoredRound, ignored: Collection[str], *, force: bool) -> StoredRound:
+def resumed(stored: StoredRound, ignored: Collection[str], losses: Collection[str] = (), *, force: bool) -> StoredRound:
     """The round after `--resume`.
 
     A round that has been stopped checks the Swarm and drains its node again, before it touches the host.
     """
     round = stored.round
     after = _with_round(stored, ignored=tuple(sorted({*round.ignored, *ignored})))
+    after = _with_round(after, losses=tuple(sorted({*round.losses, *losses})))
     if round.state is RoundState.STOPPED:
         after = _with_round(after, state=RoundState.RUNNING, error="", ended_s=0.0, window_end_s=0.0)
         if round.node_id in ignored:
@@ -418,9 +419,10 @@ def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[NodeOutage], 
     if round.group and (note := checks.skip_reason(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
-    harm = "; ".join(
-        str(outage) for outage in outages if outage.loses_files or (outage.needs_force and not round.force)
-    )
+    if flags := checks.losses_of(outages):
+        why = f"node {node.name}: {'; '.join(str(outage) for outage in outages if outage.loses_files)}"
+        return Wait(why, REPLICAS_S, then=stopped(stored, f"{why}. To delete the data, resume with `{flags}`", now_s))
+    harm = "; ".join(str(outage) for outage in outages if outage.needs_force and not round.force)
     return _needs_force(stored, node, harm, REPLICAS_S, now_s) if harm else None
 
 
@@ -539,9 +541,9 @@ def _request_drain(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, nod
     if stored.visit.is_queued:
         why = facts.trouble or "somebody has ended its drain"
         return stopped(stored, f"node {node.name} was not drained: {why}", facts.now_s)
-    outages = (outage for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service)
-    is_accepted = all(outage.service in stored.visit.accepted and not outage.loses_files for outage in outages)
-    is_new = _work_on(node, stored, facts, swarm) or not (stored.visit.is_forced or is_accepted)
+    outages = [outage for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service]
+    is_accepted = stored.visit.is_forced or all(outage.service in stored.visit.accepted for outage in outages)
+    is_new = _work_on(node, stored, facts, swarm) or not is_accepted or checks.losses_of(outages)
     if is_new or checks.is_paused(node):
         return _with_round(stored, step=RoundStep.CHECK)
     if stored.visit.dependants and not stored.visit.has_awaited_runs:

@@ -5,5 +5,4 @@ trial: the last part of a deploy, in which new containers must stay up, and doma
 guarded: a domain that answered before the release.
 
 Read `trials.py` first. `changes.py` finds the changed services, and decides whether a rollback could harm data.
-`rollback_losses.py` finds the databases that a rollback would cost.
 """

@@ -1,7 +1,7 @@
 """Overrides the settings of a stack's service with which Swarm would harm its data.
 
 - A job's `failure_action: rollback` becomes `pause`. Swarm can take its exit for a failed update, and would then run
-  its earlier version again.
+  its earlier version again. So does that of a release that moves a database, which the earlier version would not find.
 - A job loses the `HEALTHCHECK` of its image. That is meant for a server, and Swarm ends a container that fails it.
 - A broker gets a host name that outlasts its container. See `planner/stacks/brokers.py`.
 

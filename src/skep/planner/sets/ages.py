@@ -13,10 +13,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.sets import StackTransferRecord
+from skep.model.unsaved import Find, FindState
 from skep.model.volume_views import BackupAge, StackBackupAges
 from skep.planner.backups.clocks import age_s
 from skep.planner.backups.members import Exclusion, Membership
-from skep.planner.volumes.real_mounts import UnsavedDatabases
 
 _NEVER_SAVED = (Exclusion.BIND, Exclusion.DRIVER, Exclusion.SCATTERED, Exclusion.TEMPLATE)
 
@@ -57,15 +57,14 @@ def backup_ages(
     )
 
 
-def with_unsaved_databases(
-    ages: Iterable[StackBackupAges], databases: Iterable[UnsavedDatabases]
-) -> list[StackBackupAges]:
-    """The ages in the order of their stacks, with each database outside a volume among the data that has no backup."""
+def with_unsaved_data(ages: Iterable[StackBackupAges], finds: Iterable[Find]) -> list[StackBackupAges]:
+    """The ages in the order of their stacks, with the data outside volumes among the data that has no backup."""
     by_stack = {of_stack.stack: of_stack for of_stack in ages}
-    for found in databases:
-        if stack := found.container.stack:
+    for find in finds:
+        is_there = find.state is FindState.RUNNING or (find.state is FindState.KEPT and not find.is_given_up)
+        if is_there and (stack := find.stack):
             known = by_stack.get(stack, StackBackupAges(stack))
-            places = (f"{found.service}:{path}" for path in found.paths)
+            places = (f"{find.service}:{path}" for path in find.places)
             by_stack[stack] = replace(known, unsaved=tuple(sorted({*known.unsaved, *places})))
     return [by_stack[stack] for stack in sorted(by_stack)]
 

@@ -137,7 +137,7 @@ class PolicyEffects:
     databases: the services with `x-skep.database`.
     freezes: the services that a backup freezes if they write meanwhile.
     lacks_freeze: the policy asks for a freeze, and the cluster cannot do that. `data` has those members as stopped.
-    is_guarded: a service has `unsaved: block`, so a database outside the volumes would not go unnoticed.
+    is_guarded: data outside the volumes would not go unnoticed.
     """
 
     policy: StackPolicy
@@ -178,7 +178,7 @@ def policy_effects(
     databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
     notes = tuple(file_notes(data.members, specs))
     has_builds = any(is_build(spec.image) for spec in services_of(stack, specs).values())
-    is_guarded = any(origin_of(spec).options.unsaved == "block" for spec in services_of(stack, specs).values())
+    is_guarded = all(origin_of(spec).options.unsaved != "ignore" for spec in services_of(stack, specs).values())
     return PolicyEffects(
         contents.backup, data, tuple(stops), unchecked, notes, databases, freezes, lacks_freeze, has_builds, is_guarded
     )

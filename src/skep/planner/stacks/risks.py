@@ -1,8 +1,8 @@
 """The one table that says whether a risk blocks a change, is a warning, or is a note.
 
 A change that would probably lose data is blocked on every road. For example, a deploy gives PostgreSQL 18 the files of
-version 17. The only consent is `--accept-loss` with the name of the volume or service. A rebuild, a rollback and the
-state manager's API are never blocked, and get a warning instead.
+version 17. The only consent is `--accept-loss` with the name of the volume or service. A rebuild and the state
+manager's API are never blocked, and get a warning. So does a rollback, unless it would delete data or drop its volume.
 
 Nothing stores that consent. A risk is a difference from the deployed stack, so the next deploy no longer has it.
 """
@@ -12,10 +12,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
-from skep.model.errors import Fault
+from skep.model.errors import Fault, RefusedError
 from skep.model.remarks import Remark, Severity
 from skep.model.risks import Risk, RiskKind, Road
 from skep.model.suggest import SiteKind
+from skep.model.unsaved import Settlement
 
 SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.VOLUME_REPLACED:           Severity.BLOCKED,
@@ -28,11 +29,14 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.IDLE_DATABASE_VERSION:     Severity.WARNING,
     RiskKind.DATABASE_VERSION_UNKNOWN:  Severity.WARNING,
     RiskKind.DATABASE_LOGIN:            Severity.BLOCKED,
-    RiskKind.ANONYMOUS_FILES_LOST:      Severity.BLOCKED,
-    RiskKind.ANONYMOUS_FILES:           Severity.NOTE,
-    RiskKind.ANONYMOUS_FILES_UNCHECKED: Severity.WARNING,
-    RiskKind.GUARDED_DATABASE_LOST:     Severity.BLOCKED,
-    RiskKind.DATABASE_LOST:             Severity.WARNING,
+    RiskKind.FILES_LOST:                Severity.BLOCKED,
+    RiskKind.FILES_UNSEEN:              Severity.BLOCKED,
+    RiskKind.FILES_UNCHECKED:           Severity.WARNING,
+    RiskKind.CACHE_LOST:                Severity.NOTE,
+    RiskKind.FILL:                      Severity.NOTE,
+    RiskKind.FILL_INCOMPLETE:           Severity.WARNING,
+    RiskKind.FILL_UNDECIDED:            Severity.BLOCKED,
+    RiskKind.FILLED_MOUNT_DROPPED:      Severity.BLOCKED,
     RiskKind.SECOND_WRITER:             Severity.BLOCKED,
     RiskKind.BROKER_RENAMED:            Severity.BLOCKED,
     RiskKind.COMPOSE_RULES:             Severity.BLOCKED,
@@ -65,6 +69,9 @@ class Acceptance:
         A user who has just added a volume for a database does mean that change, so a deletion must be named.
         """
         flags = " ".join(f"--accept-loss {shlex.quote(name)}" for name in names if name not in self.accepted)
+        if not flags:
+            by_hand = " and ".join(f"`{self._by_hand(stack)}`" for stack in stacks)
+            return f"Pass that to {by_hand} in a checkout of this commit" if self.road is Road.PUSH else ""
         condition = "To delete the data and go on" if deletes_data else "To accept the loss"
         if self.road is not Road.PUSH:
             return f"{condition}, repeat the command with `{flags}`"
@@ -77,13 +84,19 @@ class Acceptance:
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The risks of a change. A plan shows the `remarks`, and an apply is refused with the `blocks`."""
+    """The risks of a change. A plan shows the `remarks`, and an apply is refused with the `blocks`.
+
+    Without blocks, the command commits the `settlement`.
+    """
 
     remarks: tuple[Remark, ...] = ()
     blocks: tuple[Fault, ...] = ()
+    settlement: Settlement | None = None
 
 
-def judge_risks(subject: str, risks: Iterable[Risk], acceptance: Acceptance) -> Judgement:
+def judge_risks(
+    subject: str, risks: Iterable[Risk], acceptance: Acceptance, settlement: Settlement | None = None
+) -> Judgement:
     """Give each risk of a stack or workload its severity. The last block says how to accept all of them."""
     severities = {risk: acceptance.severity_of(risk) for risk in risks}
     blocking = [risk for risk, severity in severities.items() if severity is Severity.BLOCKED]
@@ -92,7 +105,13 @@ def judge_risks(subject: str, risks: Iterable[Risk], acceptance: Acceptance) -> 
         consent = _consent(subject, blocking, acceptance) if risk is blocking[-1] else ""
         remarks[risk] = replace(remarks[risk], losses=risk.names, consent=consent)
     blocks = (Fault(f"the deploy is blocked, because {remarks[risk].full_text}", risk.path) for risk in blocking)
-    return Judgement(tuple(remarks.values()), tuple(blocks))
+    return Judgement(tuple(remarks.values()), tuple(blocks), settlement)
+
+
+def refuse_blocks(action: str, remarks: Iterable[Remark]) -> None:
+    """Raise RefusedError if a remark blocks the action, such as `stop stack/shop`."""
+    if blocks := [remark.full_text for remark in remarks if remark.severity is Severity.BLOCKED]:
+        raise RefusedError("\n".join(f"cannot {action}, because {text}" for text in blocks))
 
 
 def _consent(subject: str, blocking: Sequence[Risk], acceptance: Acceptance) -> str:
@@ -106,5 +125,6 @@ def _worded(risk: Risk, severity: Severity) -> str:
     if not risk.remedy:
         return risk.text
     if severity is Severity.WARNING:
-        return f"{risk.remedy[0].lower()}{risk.remedy[1:]}. Otherwise {risk.text}"
+        is_accepted = risk.deletes_data
+        return risk.text if is_accepted else f"{risk.remedy[0].lower()}{risk.remedy[1:]}. Otherwise {risk.text}"
     return f"{risk.text}. {risk.remedy}"

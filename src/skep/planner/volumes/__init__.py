@@ -15,8 +15,7 @@ Read `sites.py` first: it finds each volume's node from labels, stored pins and 
 - `swaps.py` finds a change that puts an empty volume in place of one with data.
 - `databases.py` finds the volumes that hold a database's files.
 - `changes.py` plans `skep volume pin` and `skep volume rm`.
-- `real_mounts.py` judges the files that the containers of `live_containers.py` would take with them.
-- `unsaved_databases.py` finds the databases among those files, and `rescues.py` says how to get them into a volume.
+- `live_containers.py` lists the running containers, whose other files `planner/unsaved/` judges.
 - `settings.py` compares the drivers and options of volumes.
 
 skep does not guess where existing data is. If several nodes have a volume, or one that may have it cannot be asked,

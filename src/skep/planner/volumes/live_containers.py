@@ -11,7 +11,7 @@ from skep.model.json import list_at, object_at
 from skep.model.restic import HELPER_LABEL
 from skep.model.runs import RUN_LABEL
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL, Unsaved
+from skep.model.stack import NAMESPACE_LABEL
 from skep.model.suggest import SiteKind
 from skep.model.volumes import mount_of
 from skep.planner.render.anonymous_volumes import clean_path
@@ -22,9 +22,7 @@ from skep.planner.volumes.sites import SwarmData
 class LiveContainer:
     """The running container of a task.
 
-    declared: the mounts of its workload, which say what is disposable.
-    unsaved: its workload's setting for a database outside the volumes.
-    unsaved_paths: the paths whose files its workload may lose.
+    spec: its workload, which says what may be lost. None for a service of another tool.
     site: the way in which its stack is deployed, which advice must fit.
     created_s: the wall time of its task's creation.
     """
@@ -32,15 +30,17 @@ class LiveContainer:
     id: str
     service: Service
     node: Node
-    declared: Sequence[Mount] = ()
-    unsaved: Unsaved = "warn"
+    spec: WorkloadSpec | None = None
     site: SiteKind = SiteKind.PLAIN
     created_s: float = 0.0
-    unsaved_paths: Sequence[str] = ()
+
+    @property
+    def declared(self) -> Sequence[Mount]:
+        return self.spec.mounts if self.spec else ()
 
     def may_lose(self, path: str) -> bool:
         """Whether `unsaved` lists this path, or a folder around it."""
-        return any(is_within(clean_path(path), listed) for listed in self.unsaved_paths)
+        return self.spec is not None and is_listed(self.spec, path)
 
     @cached_property
     def mounts(self) -> list[Mount]:
@@ -96,9 +96,9 @@ def is_listed(spec: WorkloadSpec, path: str) -> bool:
     return any(is_within(clean_path(path), folder) for folder in listed)
 
 
-def unsaved_of(spec: WorkloadSpec) -> Unsaved:
-    """A workload's setting for a database outside its volumes. Only a stack's file can change it."""
-    return spec.stack.options.unsaved if spec.stack else "warn"
+def is_guarded(spec: WorkloadSpec) -> bool:
+    """Whether skep looks for the workload's data outside volumes. Only a stack's file can turn that off."""
+    return not (spec.stack and spec.stack.options.unsaved == "ignore")
 
 
 def _ends_by_itself(service: Service) -> bool:
@@ -108,7 +108,7 @@ def _ends_by_itself(service: Service) -> bool:
 def live_containers(
     swarm: SwarmData, specs: Iterable[WorkloadSpec], sites: Mapping[str, SiteKind] | None = None
 ) -> list[LiveContainer]:
-    """The containers of the Swarm's services, on the nodes that are up. `sites` goes by the names of stacks.
+    """The guarded containers of the Swarm's services, on the nodes that are up. `sites` goes by the names of stacks.
 
     Runs and jobs are left out, since they end by themselves. A task is `starting` until it is healthy.
     """
@@ -121,10 +121,8 @@ def live_containers(
         if not (is_live and task.container_id and task.node_id in nodes and task.service_id in services):
             continue
         service = services[task.service_id]
-        container = LiveContainer(task.container_id, service, nodes[task.node_id], created_s=task.created_s)
-        if spec := declared.get(service.name):
-            site = (sites or {}).get(container.stack, SiteKind.PLAIN)
-            container = replace(container, declared=spec.mounts, unsaved=unsaved_of(spec), site=site)
-            container = replace(container, unsaved_paths=spec.stack.options.unsaved_paths if spec.stack else ())
-        found.append(container)
+        spec = declared.get(service.name)
+        site = (sites or {}).get(service.labels.get(NAMESPACE_LABEL, ""), SiteKind.PLAIN)
+        if spec is None or is_guarded(spec):
+            found.append(LiveContainer(task.container_id, service, nodes[task.node_id], spec, site, task.created_s))
     return sorted(found, key=lambda container: (container.service.name, container.node.name, container.id))

@@ -4,7 +4,7 @@ import posixpath
 from typing import get_args
 
 from skep.model.json import JsonObject
-from skep.model.stack import LeftField, Overlap, ServiceOptions, Unsaved
+from skep.model.stack import LeftField, Overlap, ServiceOptions
 from skep.specs.compose import backups, domains, dumps, release_jobs, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
@@ -24,13 +24,16 @@ def _container_path(written: str) -> str:
     return posixpath.normpath(written)
 
 
+_UNSAVED = choice("block", "ignore", "warn")
+"""Folders of 0.8 may have `warn`, which a rebuild must still read."""
+
 ON_FILE = {
     EXTENSION: record(
         {
             "schedule": scalar(_labels),
             "backup": backups.STACK_BACKUP,
             "compose": scalar(scalars.boolean),
-            "unsaved": choice(*get_args(Unsaved)),
+            "unsaved": _UNSAVED,
         }
     )
 }
@@ -44,7 +47,7 @@ ON_SERVICE = {
             "overlap": choice(*get_args(Overlap)),
             "timeout": scalar(schedules.timeout_s),
             "replicas_per_run": scalar(schedules.replicas_per_run),
-            "unsaved": either(choice(*get_args(Unsaved)), list_of(scalar(_container_path))),
+            "unsaved": either(_UNSAVED, list_of(scalar(_container_path))),
             **release_jobs.KEYS,
             **domains.KEYS,
             **urls.KEYS,
@@ -64,6 +67,9 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
     disposable = (key for key in mounted if volumes.section(key, EXTENSION).get("disposable"))
     unsaved = own.get("unsaved")
     unsaved_word, unsaved_paths = (None, unsaved) if isinstance(unsaved, list) else (unsaved, [])
+    unsaved_word = unsaved_word or namespace.project.section(EXTENSION).get("unsaved")
+    if unsaved_word == "warn":
+        namespace.report.warn(service.place, "remove `unsaved: warn`, which now means `block`")
     options = ServiceOptions(
         leave=tuple(sorted(set(filter(None, own.get("leave", ()))))),
         rollback="keep" if own.get("rollback") == "keep" else "",
@@ -72,7 +78,7 @@ def service_options(service: Section, body: JsonObject, namespace: Namespace, fi
         whiles=backups.whiles(mounted, namespace),
         compose=namespace.report.has_compose_key,
         own_start_period=OWN_START_PERIOD in service,
-        unsaved=unsaved_word or namespace.project.section(EXTENSION).get("unsaved") or "warn",
+        unsaved="" if unsaved_word == "warn" else unsaved_word or "",
         unsaved_paths=tuple(sorted(set(filter(None, unsaved_paths)))),
     )
     options = dumps.with_commands(options, service, mounted, namespace)

@@ -47,14 +47,22 @@ export function objectPlan(views) {
   for (const view of views) {
     if (view.stack) addStack(plan, view, view.stack);
     else addObject(plan, view);
-    for (const { text, severity, losses } of [...(view.stack?.remarks ?? []), ...view.remarks]) {
-      const line = views.length > 1 ? `For ${view.key}: ${text}` : text;
-      if (severity === "note") plan.notes.push(line);
-      else plan.cautions.push(`${severity === "blocked" ? "Blocked" : "Warning"}: ${line}`);
-      if (losses.length) plan.losses = [...new Set([...(plan.losses ?? []), ...losses])];
-    }
+    addRemarks(plan, view, views.length > 1 ? `For ${view.key}: ` : "");
   }
   return plan;
+}
+
+/**
+ * @param {Plan} plan
+ * @param {PlanView} view
+ * @param {string} prefix
+ */
+function addRemarks(plan, view, prefix = "") {
+  for (const { text, severity, losses } of [...(view.stack?.remarks ?? []), ...view.remarks]) {
+    if (severity === "note") plan.notes.push(prefix + text);
+    else plan.cautions.push(`${severity === "blocked" ? "Blocked" : "Warning"}: ${prefix}${text}`);
+    if (losses.length) plan.losses = [...new Set([...(plan.losses ?? []), ...losses])];
+  }
 }
 
 /**
@@ -84,9 +92,11 @@ function nextRuns({ nextRunsSeconds }) {
  */
 export function lifecyclePlan(views) {
   const plan = emptyPlan();
-  if (views.length > 1) plan.notes.push(...views[0].notes);
-  for (const { key, change, effects, notes } of views.length > 1 ? views.slice(1) : views) {
+  addRemarks(plan, views[0]);
+  for (const view of views.length > 1 ? views.slice(1) : views) {
+    const { key, change, effects } = view;
     const name = key.slice(key.indexOf("/") + 1);
+    const notes = view === views[0] ? [] : view.notes;
     plan.items.push({ name, change, fields: [], effects: [...effects.map(describeEffect), ...notes] });
     for (const { effect, what, count } of effects) addTotal(plan, nounOf(what), effect, count);
   }

@@ -36,7 +36,7 @@ export async function propose(action, target, { count, command, to, run = "" }) 
     dependsOnCluster: target.kind === "stack",
     run(why, acceptLoss) {
       if (!body) return send("POST", `${path}?${queryOf(view, why)}`);
-      return send("POST", path, { ...confirmed, why, ...(action === "scale" ? { acceptLoss } : {}) });
+      return send("POST", path, { ...confirmed, why, acceptLoss });
     },
   };
 }
@@ -49,9 +49,12 @@ export function replacesMachines(view) {
 /**
  * @param {PlanView} view
  * @param {string} why
+ * @param {string[]} losses
  */
-function queryOf(view, why) {
-  return new URLSearchParams({ why, if_generation: `${view.generation}` });
+function queryOf(view, why, losses = []) {
+  const query = new URLSearchParams({ why, if_generation: `${view.generation}` });
+  for (const name of losses) query.append("accept_loss", name);
+  return query;
 }
 
 /**
@@ -68,7 +71,7 @@ async function proposeLifecycle(action, target) {
     label: `${capitalized(action)} ${target.name}`,
     hasChanges: views[0].change !== "unchanged",
     dependsOnCluster: true,
-    run: (why) => send("POST", path, { why, ifGeneration: views[0].generation }),
+    run: (why, acceptLoss) => send("POST", path, { why, acceptLoss, ifGeneration: views[0].generation }),
   };
 }
 
@@ -87,7 +90,7 @@ async function proposeRemoval(target) {
     nameToType: target.name,
     consent: cascade ? "Also remove everything else in this cluster" : "",
     dependsOnCluster: cascade,
-    run: (why) => send("DELETE", `${pathOf(target)}?cascade=${cascade}&${queryOf(own, why)}`),
+    run: (why, losses) => send("DELETE", `${pathOf(target)}?cascade=${cascade}&${queryOf(own, why, losses)}`),
   };
 }
 
@@ -104,13 +107,16 @@ export async function proposeForNode(action, id, data = {}) {
   const force = change.effects.some((effect) => effect.needsForce);
   const startsEmpty = change.effects.some(({ effect, volumes }) => volumes.length && effect !== "stop");
   const harm = startsEmpty ? "start without their data" : "lose availability";
+  const acceptLoss = change.effects.filter((effect) => effect.losesFiles).map((effect) => effect.service);
+  const plan = action === "drain" ? drainPlan(change) : activationPlan(change);
+  const consents = { ...(force ? { force } : {}), ...(acceptLoss.length ? { acceptLoss } : {}) };
   return {
-    plan: action === "drain" ? drainPlan(change) : activationPlan(change),
+    plan: acceptLoss.length ? { ...plan, losses: acceptLoss } : plan,
     label: `${capitalized(action)} ${change.node.name}`,
     hasChanges: change.node.availability !== (action === "drain" ? "drained" : "active"),
     consent: force ? `Drain even though services ${harm}` : "",
     dependsOnCluster: true,
     holdsData: change.effects.some((effect) => effect.pinned),
-    run: (why) => send("POST", path, { cluster, ...data, why, ...(force ? { force } : {}) }),
+    run: (why) => send("POST", path, { cluster, ...data, why, ...consents }),
   };
 }

@@ -41,6 +41,7 @@ export interface ApplyBody {
   noBackup?: boolean;
   sender?: SenderBody | null;
   acceptLoss?: Array<string>;
+  fill?: Record<string, string>;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -238,6 +239,7 @@ export interface DeleteBody {
   cascade?: boolean;
   dissolve?: boolean;
   orphan?: boolean;
+  acceptLoss?: Array<string>;
   why?: string;
   ifGeneration?: number | null;
 }
@@ -389,6 +391,7 @@ export interface DrainBody {
   why?: string;
   dryRun?: boolean;
   force?: boolean;
+  acceptLoss?: Array<string>;
   moveData?: boolean;
   repository?: string;
 }
@@ -631,6 +634,7 @@ export interface LeaderView {
 }
 
 export interface LifecycleBody {
+  acceptLoss?: Array<string>;
   why?: string;
   ifGeneration?: number | null;
 }
@@ -683,6 +687,7 @@ export interface MaintainBody {
   rebootTimeoutSeconds?: number;
   nodes?: Array<string>;
   ignore?: Array<string>;
+  acceptLoss?: Array<string>;
   force?: boolean;
   why?: string;
 }
@@ -904,6 +909,7 @@ export interface PlanBody {
   sender?: SenderBody | null;
   newRepositories?: Array<string>;
   acceptLoss?: Array<string>;
+  fill?: Record<string, string>;
   deployFollows?: boolean;
 }
 
@@ -1148,6 +1154,7 @@ export interface RestoreBody {
 
 export interface ResumeRoundBody {
   ignore?: Array<string>;
+  acceptLoss?: Array<string>;
   force?: boolean;
   why?: string;
 }
@@ -1181,6 +1188,7 @@ export interface RevokeBody {
 
 export interface RollbackBody {
   to?: number | null;
+  acceptLoss?: Array<string>;
   why?: string;
   ifGeneration?: number | null;
 }
@@ -1214,6 +1222,7 @@ export interface Round {
   cancelledBy: string;
   moved: number;
   endedSeconds: number;
+  losses: Array<string>;
 }
 
 export interface RoundNode {
@@ -1553,6 +1562,7 @@ export interface StackDeployBody {
   compose?: boolean;
   defaults?: "" | "0.6";
   acceptLoss?: Array<string>;
+  fill?: Record<string, string>;
   registryAuth?: Record<string, string> | null;
   why?: string;
   ifGeneration?: number | null;
@@ -1580,6 +1590,7 @@ export interface StackFileBody {
 }
 
 export interface StackLifecycleBody {
+  acceptLoss?: Array<string>;
   why?: string;
   ifGeneration?: number | null;
   services?: Array<string>;
@@ -1615,6 +1626,7 @@ export interface StackPlanBody {
   compose?: boolean;
   defaults?: "" | "0.6";
   acceptLoss?: Array<string>;
+  fill?: Record<string, string>;
 }
 
 export interface StackPlanResult {

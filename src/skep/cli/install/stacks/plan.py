@@ -1,14 +1,13 @@
 """Words the plan for a folder's stacks."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
-from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, workloads_in
+from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer
 from skep.cli.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
 from skep.model.json import JsonObject, value_at
@@ -22,7 +21,6 @@ from skep.planner.stacks.delivery import Verdict, needs_of, waves
 from skep.planner.stacks.domains import lan_notes
 from skep.planner.stacks.objects import declared, external
 from skep.planner.stacks.ports import port_remarks
-from skep.planner.volumes.live_containers import unsaved_of
 from skep.planner.volumes.paths import path_notes
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
@@ -151,8 +149,6 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         specs = specs_of(stack.spec for stack in stacks)
         for stack in compared:
             notes += _possible_outages(stack, effects.get(stack.spec.name), specs)
-            if stack.spec.name not in ordered:
-                _start_search(server, stack)
     refused = {entry.stack.spec.name for entry in planned if entry.refusal}
     due = frozenset(found.due.keys() - refused)
     return StacksPlan(
@@ -166,18 +162,6 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         commits=found.commits,
         samples=_sample_lines((stack for stack in stacks if stack.spec.name not in found.generations), options),
     )
-
-
-def _start_search(server: StackServer, stack: FolderStack) -> None:
-    """Have the leader search the guarded containers for databases now, so that the deploy need not wait for that job.
-
-    Any plan with their next images starts it. The deploy itself reports the finds and the errors.
-    """
-    guarded = {spec.name for spec in workloads_in(stack) if unsaved_of(spec) == "block"}
-    builds = [build for build in stack.stack.builds if build.workload in guarded]
-    if any(map(server.options.is_outdated, builds)):
-        with suppress(CommandError):
-            server.plan(stack.spec.name, [_with_next_images(stack, builds)])
 
 
 def _possible_outages(stack: FolderStack, effects: DeployEffects | None, specs: Sequence[JsonObject]) -> Iterator[str]:

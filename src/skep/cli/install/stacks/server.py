@@ -198,6 +198,7 @@ class StackServer:
             "noBackup": options.no_backup,
             "resolve": options.pull is not Pull.NO,
             "acceptLoss": options.losses,
+            "fill": dict(options.fills),
             "sender": sender_body(self._sender(request)),
         }
 

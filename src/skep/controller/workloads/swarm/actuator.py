@@ -53,6 +53,7 @@ from skep.model.spec import Key
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.model.swarm_errors import is_failed_pull
+from skep.model.unsaved import Fill
 from skep.model.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
 from skep.planner.pulls import explain_pull
 from skep.planner.render import left_fields, service_spec, stack_service
@@ -72,6 +73,7 @@ from skep.planner.render.service_spec import (
     STARTED,
     UID_LABEL,
 )
+from skep.planner.unsaved.fills import lacking_volume
 from skep.planner.volumes.pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.service_updates import send_removal, send_update
@@ -173,6 +175,7 @@ class ServiceActuator:
         self.tasks: tuple[Task, ...] = ()
         self.template = ""
         self.pins = ServicePins()
+        self.fills: Callable[[], Sequence[Fill]] = tuple
 
     async def observe(self, desired: Desired) -> Observed:
         observed = await self._observe_on_any_manager(desired)
@@ -599,12 +602,21 @@ class ServiceActuator:
         if HANDOVER in member.drift:
             _, engine = self._ready()
             await advance(Phase.BEGUN)
-            await self._on_newest(engine, lambda found: handover.repair(engine, found, member.detail))
+            await self._on_newest(engine, partial(self._repair_handover, member.detail))
         elif RACED in member.drift:
             _, engine = self._ready()
             await self._on_newest(engine, partial(self._repair_race, advance))
         else:
             await self._update(desired, member, entry, advance)
+
+    async def _repair_handover(self, why: str, found: Service) -> None:
+        self._require_fills(found.spec)
+        await handover.repair(self._ready()[1], found, why)
+
+    def _require_fills(self, spec: JsonObject) -> None:
+        """Raise NotReadyError if this spec would start a service that a fill has stopped, without its files."""
+        if volume := lacking_volume(spec, self.fills()):
+            raise NotReadyError(f"it must not start without its files, which skep moves into volume {volume}")
 
     async def _repair_race(self, advance: Advance, found: Service) -> None:
         """Continue after a start that Docker has failed by chance. Raises NotReadyError until that is safe."""
@@ -615,6 +627,7 @@ class ServiceActuator:
             return
         start_races.await_swarm(workload, found, tasks, repair, partial(self._elapsed_s, "race"))
         spec = start_races.repaired_spec(workload, found, repair)
+        self._require_fills(spec)
         await advance(Phase.BEGUN)
         await handover.make_way(engine, found, tasks, spec, may_rerun=True)
         await send_update(engine, found, spec, may_rerun=True, tasks=tasks)
@@ -816,6 +829,7 @@ class ServiceActuator:
     ) -> None:
         """Update the service, or recreate it if its Mode changes. Only the user's request may run a job again."""
         workload, engine = self._ready()
+        self._require_fills(spec)
         is_repair = reason is Reason.DRIFTED and not workload.is_asked_anew
         trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
         login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)

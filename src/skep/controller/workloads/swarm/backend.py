@@ -20,6 +20,7 @@ from skep.controller.repository.revisions import (
     pause_on_failure,
     settled_spec,
 )
+from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.ownership import Owner, OwnerProbes
 from skep.controller.workloads.swarm import canary as service_canary
@@ -50,6 +51,7 @@ from skep.planner.members import lasting_s
 from skep.planner.render import left_fields, service_spec
 from skep.planner.render.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT, NO_NAMES, Names
+from skep.planner.unsaved.fills import fill_hold, is_mounted
 from skep.planner.volumes.pins import ServicePins
 from skep.ports import Clock, Engine, Secrets
 from skep.store.documents import SpecDocument, readable, spec_of
@@ -123,6 +125,7 @@ class ServiceBackend:
         engine_restarts: EngineRestarts | None = None,
         pins: Pins | None = None,
         request_holds: RequestHolds | None = None,
+        unsaved: UnsavedRecords | None = None,
     ) -> None:
         self._readiness = readiness
         self._mark_of_login = mark_of_login
@@ -137,6 +140,7 @@ class ServiceBackend:
         self._prepare_stack_service = prepare_stack_service
         self._pins = pins
         self._request_holds = request_holds
+        self._unsaved = unsaved
         self._timers = timers
         self._results = LastResults()
         self._returning_drift = ReturningDrift()
@@ -158,8 +162,7 @@ class ServiceBackend:
 
         `static`: the cluster is defined in the settings, so it exists even while unreachable.
         """
-        asked = document
-        document = as_begun(document)  # differs from `asked` while a pause withholds a newer template
+        asked, document = document, as_begun(document)  # they differ while a pause withholds a newer template
         spec = _spec_to_run(document)
         engine, hold, formed = await self._reach(cluster)
         if engine is not None and not static and spec.restart.may_complete:
@@ -203,7 +206,8 @@ class ServiceBackend:
         resolved = await self._with_hold(
             asked, document, workload, prepared, world, unreachable=hold, loading=loading, may_wait=may_wait
         )
-        return await self._with_pins(document, resolved, prepared.actuator)
+        resolved = await self._with_pins(document, resolved, prepared.actuator)
+        return self._with_fills(document, resolved, prepared.actuator)
 
     async def _with_hold(
         self,
@@ -285,6 +289,27 @@ class ServiceBackend:
             poll_s=resolved.poll_s or (VOLUME_POLL_S if pins.hold else None),
             before_acting=partial(self._pins.carry_out, user, plan),
         )
+
+    def _with_fills(self, document: SpecDocument, resolved: Resolved, actuator: "ServiceActuator") -> Resolved:
+        """Hold a workload until its new volumes are filled. Their fills start once nothing else holds it."""
+        records = self._unsaved
+        workload = actuator.workload
+        if records is None or document.removed:
+            return resolved
+        actuator.fills = partial(records.fills, workload.cluster)
+        hold, trouble = fill_hold(workload.spec, actuator.fills())
+        if not hold or resolved.desired.hold:
+            return resolved
+
+        async def start_fills() -> None:
+            if resolved.before_acting:
+                await resolved.before_acting()  # the pins say where the files go
+            for fill in actuator.fills():
+                if is_mounted(fill, workload.spec) and not must_not_run(document):
+                    records.start_fill(workload.cluster, fill.volume)
+
+        desired = replace(resolved.desired, hold=hold, volume_trouble=trouble)
+        return replace(resolved, desired=desired, poll_s=MOVES_POLL_S, before_acting=start_fills)
 
     async def _prepare(
         self, asked: SpecDocument, record: Record, workload: ServiceWorkload, desired: Desired

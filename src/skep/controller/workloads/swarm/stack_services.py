@@ -68,6 +68,7 @@ from skep.planner.render.service_spec import (
 )
 from skep.planner.render.stack_service import Difference, origin_of
 from skep.planner.stacks import brokers
+from skep.planner.unsaved.fills import has_moved_database
 from skep.ports import Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument
 
@@ -632,6 +633,8 @@ class StackServiceActuator(ServiceActuator):
     async def _overridden(self, spec: JsonObject, hostname: str) -> JsonObject:
         """The spec that starts new tasks, with its overrides. `hostname` is that of a broker's data, if it has any."""
         workload, engine = self._ready()
+        if has_moved_database(workload.spec.name, self.fills()):
+            spec = overrides.with_pause(spec)
         if brokers.needs_hostname(workload.spec):
             return overrides.with_hostname(spec, hostname or brokers.NEW_HOSTNAME)
         if not workload.is_job:

@@ -1,4 +1,4 @@
-"""Databases outside volumes, on both image stores: each raises its alert, and its printed rescue keeps every row."""
+"""Data outside volumes, on both image stores: it is reported and guarded, and a fill keeps every confirmed write."""
 
 import json
 import re
@@ -34,6 +34,7 @@ PROGRAM = """\
 import os, signal, sqlite3, threading
 from contextlib import closing
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 import psycopg2
 
 def connect(path):
@@ -44,15 +45,23 @@ def connect(path):
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         path, _, row = self.path.partition("?")
+        if path == "/uploads":
+            os.makedirs("/app/media/new", exist_ok=True)
+            if row:
+                Path("/app/media/new", row).write_text(row)
+            return self.answer([file.read_text() for file in Path("/app/media/new").iterdir() if not row])
         with closing(connect(path)) as database:
             cursor = database.cursor()
             cursor.execute("CREATE TABLE IF NOT EXISTS notes (id int)")
             cursor.execute(f"INSERT INTO notes VALUES ({int(row)})" if row else "SELECT id FROM notes")
             rows = [] if row else cursor.fetchall()
             database.commit()
+        self.answer([str(id) for id, in rows])
+
+    def answer(self, rows):
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(b"ok " + " ".join(str(id) for id, in rows).encode())
+        self.wfile.write(" ".join(["ok", *rows]).encode())
 
 # An open connection keeps the rows in the -wal. Like many servers, this one goes on serving after SIGTERM.
 kept = connect("/sqlite")
@@ -95,7 +104,9 @@ class Notes:
         db = {"image": POSTGRES, "environment": {"POSTGRES_PASSWORD": "secret"}}
         quiet = {"image": APP, "command": ["sh", "-c", QUIET], "stop_signal": "SIGKILL"}
         services = {name: {**body, "deploy": place} for name, body in {"web": web, "db": db, "quiet": quiet}.items()}
-        stack = {"x-skep": {"unsaved": "block"}, "services": services, "volumes": {}}
+        crashing = {key: web[key] for key in ("image", "command", "environment")}
+        services["crashing"] = {**crashing, "deploy": {**place, "restart_policy": {"delay": "1s"}}}
+        stack = {"services": services, "volumes": {}}
         self.laptop.write(f"stacks/{self.name}/compose.yaml", json.dumps(stack))
 
     @contextmanager
@@ -138,31 +149,32 @@ class Notes:
             ended.set()
             thread.join()
 
-    def alerted(self) -> dict[str, dict]:
+    def alerted(self, reason: str = "UnsavedDatabase") -> dict[str, dict]:
         problems = (problem for message in self.alerts.accepted() for problem in message["problems"])
-        return {problem["name"]: problem for problem in problems if problem["reason"] == "UnsavedDatabase"}
+        return {problem["name"]: problem for problem in problems if problem["reason"] == reason}
 
-    def problems(self) -> dict[str, dict]:
+    def advice(self, service: str) -> str:
+        """The advice of all problems of a service."""
         problems = json.loads(self.laptop.skep("status", "-o", "json"))["problems"]
-        return {problem["name"]: problem for problem in problems if problem["reason"] == "UnsavedDatabase"}
+        return " ".join(problem["advice"] for problem in problems if problem["name"] == f"{self.name}_{service}")
 
-    def add_mount(self, service: str, advice: str) -> None:
-        """Make the edit of the rescue's first step. Without its constraint, only the pin finds the copy."""
-        [(key, target)] = re.findall(r"add `([\w-]+):(/\S+)` to the volumes", advice)
+    def add_mounts(self, service: str, advice: str) -> None:
+        """Make the advised edits. Without its constraint, the service may get its volumes on the other host."""
         with self.editing() as stack:
-            stack["services"][service]["volumes"] = [f"{key}:{target}"]
-            stack["services"][service]["deploy"] = {"endpoint_mode": "dnsrr"}
-            stack["volumes"][key] = None
+            own = stack["services"][service]
+            own["volumes"] = sorted({*re.findall(r"`([\w-]+:/[^`]+)`", advice)})
+            stack["volumes"] |= {mount.partition(":")[0]: None for mount in own["volumes"]}
+            if "ports" not in own:
+                del own["deploy"]["placement"]
             for variable, path in re.findall(r"Change (\w+) so that the application opens (\S+)\. ", advice):
-                stack["services"][service]["environment"][variable] = path
+                own["environment"][variable] = path
 
-    def paste(self, advice: str) -> None:
-        """Run the commands of the rescue in their order, each where it belongs."""
-        for command in re.findall(r"`((?:docker|skep) [^`]+)`", advice):
-            if command.startswith("docker"):
-                print(command, self.host.run(command), sep="\n")
-            else:
-                self.laptop.skep(*command.split()[1:], *(["--yes"] if "deploy" in command else []))
+    def deploy(self, *options: str, exits: int | None = 0) -> str:
+        return " ".join(self.laptop.skep("deploy", self.name, "--yes", *options, exits=exits).split())
+
+    def container(self, service: str) -> str:
+        """The ID of the service's running container on `host`, or ""."""
+        return self.host.docker("ps", "--quiet", f"--filter=name={self.name}_{service}")
 
 
 def build_app(engine: HostEngine, folder: Path) -> str:
@@ -198,7 +210,6 @@ def stacks(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) ->
             build_app(host_engine, tmp_path_factory.mktemp("profile")),
             postgres.build_like_official(host_engine, POSTGRES, 17),
             restic.build_restic(host_engine, HELPER_IMAGE),
-            host_engine.import_image("busybox:latest", example_entries(), "ENV PATH=/usr/bin:/bin"),
         ):
             computer.network.hub.publish(image)
         with host_engine.network():
@@ -212,8 +223,6 @@ def stacks(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) ->
         with computer.explaining_failures():
             computer.install()
         assert [has_containerd_store(host) for host in (classic, containerd)] == [False, True]
-        for host in computer.hosts:  # a host with a paused container cannot be removed
-            later.callback(host.call, "docker ps --quiet --filter=status=paused | xargs -r docker unpause")
         yield found
 
 
@@ -224,7 +233,8 @@ def notes(stacks: dict[str, Notes], request: pytest.FixtureRequest) -> Notes:
 
 def test_each_database_raises_an_alert_and_nothing_else_does(stacks: dict[str, Notes]) -> None:
     notes = stacks["classic"]
-    eventually(lambda: set(notes.alerted()), {f"{stack}_{service}" for stack in PORTS for service in ("web", "db")})
+    services = {f"{stack}_{service}" for stack in PORTS for service in ("web", "db", "crashing")}
+    eventually(lambda: set(notes.alerted()), services)
     assert "/app/db.sqlite3" in notes.alerted()["classic_web"]["cause"]
     assert "all of containerd_web:/app/db.sqlite3 (no backup)" in notes.laptop.skep("status")
     for one in stacks.values():
@@ -233,33 +243,72 @@ def test_each_database_raises_an_alert_and_nothing_else_does(stacks: dict[str, N
     findings = json.loads(notes.laptop.call("skep", "doctor", "-o", "json").stdout)["findings"]
     details = [finding["detail"] for finding in findings if finding["check"] == "mounts"]
     assert (len(details), "_quiet" in "".join(details)) == (2, False)
+    notes.laptop.skep("restart", "containerd", "quiet", "--wait")
 
 
-def test_the_rescue_of_postgres_keeps_every_row(notes: Notes) -> None:
-    advice = notes.problems()[f"{notes.name}_db"]["advice"]
+def test_postgres_in_an_anonymous_volume_keeps_every_row(notes: Notes) -> None:
+    advice = notes.advice("db")
     with notes.visitor("/postgres") as confirmed:
         assert "would delete the database" in notes.laptop.skep("stack", "stop", notes.name, "db", exits=1)
-        notes.add_mount("db", advice)
-        notes.paste(advice)
+        notes.add_mounts("db", advice)
+        assert f"volume {notes.name}_db-database gets the database" in notes.deploy()
         before = len(confirmed)
         eventually(lambda: len(confirmed) > before, True)
     assert notes.rows("/postgres") >= set(confirmed)
-    eventually(lambda: f"{notes.name}_db" in notes.problems(), False, poll_s=3)
+    eventually(lambda: notes.advice("db"), "", poll_s=3)
 
 
-def test_the_rescue_of_sqlite_beside_the_code_keeps_every_row(notes: Notes) -> None:
+def test_the_engine_s_lists_stand_in_for_the_script(notes: Notes) -> None:
+    notes.ask("/uploads?0")
+    image = notes.host.docker("images", "--quiet", HELPER_IMAGE.partition(":")[0]).split()[0]
+    notes.host.docker("rmi", "--force", image)
+    told = " ".join(notes.laptop.skep("restart", notes.name, exits=1).split())
+    assert f"{notes.name}_web would delete the database /app/db.sqlite3 and the uploads in /app/media" in told
+    assert "_quiet" not in told
+
+
+def test_sqlite_and_uploads_keep_every_write_although_the_leader_dies_in_the_fill(notes: Notes) -> None:
     laptop = notes.laptop
-    advice = notes.problems()[f"{notes.name}_web"]["advice"]
-    with notes.visitor("/sqlite") as confirmed:
-        assert "would delete the database" in laptop.skep("restart", notes.name, "web", exits=1)
-        notes.add_mount("web", advice)
-        assert "the deploy is blocked" in laptop.skep("deploy", notes.name, "--yes", exits=1)
-        notes.paste(advice)
-        before = len(confirmed)
-        eventually(lambda: len(confirmed) > before, True)
-    assert notes.rows("/sqlite") >= set(confirmed)
-    eventually(lambda: f"{notes.name}_web" in notes.problems(), False, poll_s=3)
-    assert "would run without its database" in laptop.skep("rollback", notes.name, exits=1)
-    [copy] = re.findall(r"`(docker [^`]+)`", advice)
-    assert notes.host.call(f"{copy} || exit 9").returncode == 9
-    assert notes.rows("/sqlite") >= set(confirmed)
+    large = "mkdir /app/media/old; for n in $(seq 200); do head -c 1000000 /dev/urandom >/app/media/old/$n; done"
+    digest = "cat /app/media/old/* | md5sum"
+    before = notes.host.docker("exec", notes.container("web"), "sh", "-c", f"{large}; {digest}")
+    with notes.visitor("/sqlite") as rows, notes.visitor("/uploads") as uploads:
+        with notes.editing() as stack:
+            stack["services"]["web"]["environment"]["RELEASE"] = "2"
+        notes.add_mounts("web", notes.deploy(exits=1))
+        with laptop.start("skep", "deploy", notes.name, "--yes") as deploy:
+            filler = ("ps", "-aq", "--filter=name=web-media.filler")
+            eventually(lambda: bool(notes.host.docker(*filler)) or deploy.poll() is not None, True, poll_s=0.1)
+            was_copying = deploy.poll() is None
+            for host in laptop.hosts:
+                host.call("systemctl kill --signal=KILL skep")
+            output = deploy.communicate(timeout=600)
+        assert (was_copying, deploy.returncode) == (True, 0), output
+        counts = len(rows), len(uploads)
+        eventually(lambda: len(rows) > counts[0] and len(uploads) > counts[1], True)
+    assert (notes.rows("/sqlite") >= set(rows), notes.rows("/uploads") >= set(uploads)) == (True, True)
+    assert notes.host.docker("exec", notes.container("web"), "sh", "-c", digest) == before
+    eventually(lambda: notes.advice("web"), "", poll_s=3)
+    assert "would start without its data" in " ".join(laptop.skep("rollback", notes.name, exits=1).split())
+
+
+def test_the_first_database_returns_after_ten_crashes(notes: Notes) -> None:
+    def ask(query: str) -> str:
+        wget = f"wget -qO- '127.0.0.1:8000/sqlite{query}'"
+        return notes.laptop.call("skep", "exec", f"{notes.name}_crashing", "--", "sh", "-c", wget).stdout
+
+    first = notes.container("crashing")
+    assert ask("?40") == "ok"
+    killed = ""
+    for _ in range(10):
+        eventually(lambda killed=killed: notes.container("crashing") not in ("", killed), True)
+        killed = notes.container("crashing")
+        notes.host.docker("kill", killed)
+    eventually(lambda: f"{notes.name}_crashing" in notes.alerted("ContainerKept"), True)
+    eventually(lambda: ask(""), "ok")
+    notes.add_mounts("crashing", notes.advice("crashing"))
+    assert f"{first} started" in notes.deploy(exits=1)
+    notes.deploy("--fill", f"{notes.name}_crashing-database={first}")
+    eventually(lambda: ask(""), "ok 40")
+    eventually(lambda: notes.host.docker("ps", "-aq", "--filter=name=skep-kept"), "")
+    eventually(lambda: notes.advice("crashing"), "", poll_s=3)

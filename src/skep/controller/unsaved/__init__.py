@@ -1,0 +1,10 @@
+"""Finds, guards and saves the data that containers keep outside their named volumes. `planner/unsaved/` decides.
+
+Read `finds.py` first: all commands ask there what the running containers have.
+
+- `search.py` has the three ways to search a node's containers.
+- `guard.py` judges a command that ends containers, and stores what follows from it.
+- `watch.py` searches in the background, and reports the problems.
+- `keeper.py` keeps the containers that end with data.
+- `sources.py` finds the containers from which a new volume is filled, and `fills.py` fills it.
+"""

@@ -1,0 +1,81 @@
+"""The problems of data outside volumes. No guard stops a crash or a reboot, so a user must hear of such data early."""
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from skep.model.overview import Attention, ProblemView
+from skep.model.unsaved import Find, FindState
+from skep.planner.explain.object_problems import listing
+from skep.planner.unsaved import texts
+from skep.planner.unsaved.keeping import KEPT_MAX
+
+
+def unsaved_problems(cluster: str, finds: Iterable[Find]) -> Iterator[ProblemView]:
+    """For each service, one problem for its data, one for its kept containers, and one for its last loss."""
+    by_service: dict[str, list[Find]] = {}
+    for find in sorted(finds, key=lambda find: find.created_s, reverse=True):
+        by_service.setdefault(find.service, []).append(find)
+    for own in by_service.values():
+        running = [find for find in own if find.state is FindState.RUNNING]
+        lost = [find for find in own if find.state is FindState.LOST]
+        kept = [find for find in own if find.state is FindState.KEPT]
+        if present := running or lost:
+            yield _unsaved(cluster, present[0])
+        if kept:
+            yield _kept(cluster, kept)
+        if unmeant := [find for find in lost if not find.is_given_up]:
+            yield _lost(cluster, unmeant[0], len(kept))
+
+
+def _problem(cluster: str, find: Find, reason: str, cause: str, advice: str) -> ProblemView:
+    name = find.service
+    return ProblemView(
+        id=f"workload/{name}/{reason}",
+        attention=Attention.NEEDS_YOU,
+        kind="workload",
+        subject=name,
+        name=name,
+        reason=reason,
+        cause=cause,
+        cluster=cluster,
+        advice=advice,
+    )
+
+
+def _unsaved(cluster: str, find: Find) -> ProblemView:
+    """The problem of a named volume that an anonymous one covers, or else of the service."""
+    advice = f"No backup has the data, and a plain reboot deletes it. {texts.remedy(find)}."
+    if not find.covered:
+        has_database = any(folder.kind == "database" for folder in find.folders)
+        return _problem(cluster, find, "UnsavedDatabase" if has_database else "UnsavedFiles", texts.cause(find), advice)
+    return ProblemView(
+        id=f"volume/{cluster}/{find.covered}/Covered",
+        attention=Attention.NEEDS_YOU,
+        kind="volume",
+        subject=f"{cluster}/{find.covered}",
+        name=find.covered,
+        reason="VolumeCovered",
+        cause=texts.cause(find),
+        cluster=cluster,
+        advice=advice,
+    )
+
+
+def _kept(cluster: str, kept: Sequence[Find]) -> ProblemView:
+    find = kept[0]
+    ids = listing([other.container[:12] for other in kept])
+    containers = f"container {ids}, which has ended" if len(kept) == 1 else f"the ended containers {ids}"
+    cause = f"{find.service} no longer has {texts.data_of(find)} of {containers}. skep keeps that data for now"
+    by_node = {other.node: [texts.kept_name(one) for one in kept if one.node == other.node] for other in kept}
+    commands = " and ".join(f"`docker rm -v {' '.join(names)}` on node {node}" for node, names in by_node.items())
+    if find.is_passed_over:
+        path = find.places[0]
+        keep = f"To get the data, run `docker cp {texts.kept_name(find)}:{path} .` on node {find.node}"
+    else:
+        keep = texts.to_keep(find)
+    return _problem(cluster, find, "ContainerKept", cause, f"{keep}. To delete the data, run {commands}.")
+
+
+def _lost(cluster: str, find: Find, kept: int) -> ProblemView:
+    why = f"it keeps {KEPT_MAX} already" if kept >= KEPT_MAX else "it is gone, or skep cannot reach its node's engine"
+    cause = f"{find.service} has lost {texts.data_of(find)}. skep could not keep container {find.container[:12]}: {why}"
+    return _problem(cluster, find, "FilesLost", cause, f"{texts.to_keep(find)}, as far as a container still has it.")

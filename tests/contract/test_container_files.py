@@ -1,0 +1,134 @@
+"""The facts about real Engines on which searches, kept containers and fills rest, in both image stores."""
+
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from secrets import token_hex
+
+import pytest
+
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import Entry, example_entries
+from skep.model.errors import RejectedError
+from skep.model.unsaved import FillPart
+from tests.e2e.stacks.test_outside_swarm import INIT
+from tests.e2e.waiting import eventually
+from tests.engines.debian import engine_programs
+from tests.engines.host import HostEngine, host_engine
+
+pytestmark = [pytest.mark.docker, pytest.mark.slow]
+
+IMAGE = "skep/files:1"
+
+
+@pytest.fixture(scope="module", params=["classic", "containerd"])
+def host(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostEngine]:
+    programs = engine_programs(tmp_path_factory.mktemp("engine") / "bin") if request.param == "containerd" else None
+    with host_engine(containerd_store=programs) as engine:
+        entries = [*example_entries(), Entry("app", mode=0o777), Entry("app/main.py", text="code")]
+        engine.import_image(IMAGE, entries, "ENV PATH=/usr/bin:/bin", "VOLUME /anonymous")
+        yield engine
+
+
+@dataclass
+class Lab:
+    host: HostEngine
+    engine: DockerEngine
+
+    def ended(self, script: str, *options: str) -> str:
+        """The name of a container that has run the script."""
+        name = token_hex(4)
+        self.host.docker("run", "--name", name, "--network=none", *options, IMAGE, "sh", "-ec", script)
+        return name
+
+    async def filled(self, *parts: FillPart, script: str = "find . -type f | sort | xargs grep -H .") -> list[str]:
+        """The output of a script in a volume with these parts. The second fill is one that was cut off."""
+        volume, sources = token_hex(4), [(self.engine, part) for part in parts]
+        files = self.engine.container_files
+        assert await files.is_empty(volume)
+        await files.fill(volume, {}, sources[::-1], is_repeat=False)
+        await files.fill(volume, {}, sources, is_repeat=True)
+        assert not await files.is_empty(volume)
+        run = ("run", "--rm", "--network=none", f"--volume={volume}:/v", "--workdir=/v", IMAGE)
+        return self.host.docker(*run, "sh", "-c", script).splitlines()
+
+
+@pytest.fixture
+async def lab(host: HostEngine) -> AsyncIterator[Lab]:
+    engine = DockerEngine(host.endpoint)
+    yield Lab(host, engine)
+    await engine.close()
+
+
+async def test_an_ended_container_lists_its_layer_and_its_anonymous_volumes(lab: Lab) -> None:
+    name = lab.ended("mkdir /app/media; echo a >/app/media/a; printf 'SQLite format 3\\0' >/anonymous/a.db")
+    files = lab.engine.container_files
+    changes = await files.changes(name)
+    assert (changes["/app"], changes["/app/media/a"], "/anonymous/a.db" in changes) == (False, True, False)
+    assert [file.path for file in (await files.listing(name, "/app/.", ["/app/media"])).files] == ["/app/main.py"]
+    assert [(file.path, file.is_sqlite) for file in (await files.listing(name, "/anonymous")).files] == [
+        ("/anonymous/a.db", True)
+    ]
+    assert (await files.listing(name, "/missing/.")).files == ()
+
+
+async def test_only_the_start_of_a_large_folder_is_listed(lab: Lab) -> None:
+    name = lab.ended("cd /anonymous; for name in a b c; do head -c 20000000 /dev/zero >$name; done")
+    assert not (await lab.engine.container_files.listing(name, "/anonymous")).is_whole
+
+
+async def test_a_container_that_cannot_be_opened_is_not_taken_for_empty(lab: Lab, tmp_path: Path) -> None:
+    (tmp_path / "gone").mkdir()
+    name = lab.ended("echo a >/app/a", f"--mount=type=bind,source={tmp_path / 'gone'},target=/bound")
+    (tmp_path / "gone").rmdir()
+    with pytest.raises(RejectedError):
+        await lab.engine.container_files.listing(name, "/app/.")
+
+
+async def test_a_later_part_adds_only_missing_files_and_no_journal(lab: Lab) -> None:
+    new = lab.ended("mkdir -p /app/m/n; cd /app/m; for name in a x.db kind; do echo new >$name; done", "--user=1000")
+    old = lab.ended(
+        "mkdir -p /app/m/kind; cd /app/m; for name in a b x.db x.db-wal kind/c n/inner; do echo old >$name; done",
+        "--volume=nested:/app/m/n",
+    )
+    parts = FillPart(new, "/app/m"), FillPart(old, "/app/m", ("/app/m/n",))
+    assert await lab.filled(*parts) == ["./a:new", "./b:old", "./kind:new", "./x.db:new"]
+
+
+async def test_a_fill_keeps_owners_modes_links_and_long_names(lab: Lab) -> None:
+    script = (
+        "mkdir -m 700 /app/m; cd /app/m; echo a >a; chmod 640 a; ln a hard; ln -s a soft; echo b >$(printf %0200d 1)"
+    )
+    part = FillPart(lab.ended(script, "--user=1000:50"), "/app/m")
+    told = await lab.filled(part, script="stat -c '%n %u:%g %a %h' . a; readlink soft; cat 0*")
+    assert told == [". 1000:50 700 2", "a 1000:50 640 2", "a", "b"]
+
+
+async def test_a_database_beside_the_code_comes_with_its_journal_and_its_owner(lab: Lab) -> None:
+    name = lab.ended("cd /app; echo rows >db.sqlite3; echo more >db.sqlite3-wal", "--user=1000:50")
+    part = FillPart(name, "/app/db.sqlite3", is_database=True)
+    assert await lab.filled(part, script="stat -c %u:%g .; ls") == ["1000:50", "db.sqlite3", "db.sqlite3-wal"]
+
+
+async def test_swarm_deletes_no_container_that_was_renamed(lab: Lab) -> None:
+    docker = lab.host.docker
+
+    def containers(*filters: str) -> list[str]:
+        return docker("ps", "-aq", "--no-trunc", "--filter=label=com.docker.swarm.service.name=loop", *filters).split()
+
+    docker(*INIT)
+    try:
+        docker("swarm", "update", "--task-history-limit=3")
+        assert (await lab.engine.swarm_labels()).task_history == 3
+        options = ("--detach", "--no-resolve-image", "--name=loop", "--restart-delay=1s")
+        docker("service", "create", *options, IMAGE, "sh", "-c", "echo row >/anonymous/a; sleep 1; exit 1")
+        eventually(lambda: bool(containers("--filter=status=exited")), True)
+        first = containers("--filter=status=exited")[0]
+        task = docker("inspect", '--format={{index .Config.Labels "com.docker.swarm.task.id"}}', first)
+        await lab.engine.rename_container(first, "kept")
+        eventually(lambda: task in docker("service", "ps", "-q", "--no-trunc", "loop"), False)
+        docker("service", "rm", "loop")
+        eventually(containers, [first])
+    finally:
+        docker("swarm", "leave", "--force")
+    assert len((await lab.engine.container_files.listing(first, "/anonymous")).files) == 1
