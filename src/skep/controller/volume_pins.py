@@ -62,10 +62,17 @@ from skep.model.volumes import (
 from skep.planner.backups.members import members_of
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.backups.targets import spare_node
-from skep.planner.render.service_spec import FINGERPRINT_LABEL
+from skep.planner.render.service_spec import FINGERPRINT_LABEL, image_of
 from skep.planner.volumes.changes import require_settled, survey_of
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, needs_search
-from skep.planner.volumes.new_paths import may_create, not_writable, possible_copies, unused_path_volumes
+from skep.planner.volumes.new_paths import (
+    is_root,
+    may_create,
+    not_writable,
+    possible_copies,
+    unused_volumes,
+    volume_labels,
+)
 from skep.planner.volumes.pins import (
     ServicePins,
     UnplacedVolume,
@@ -83,6 +90,9 @@ from skep.store.documents import decode, encode, pin_path, spec_of
 
 LOOK_S = 15.0
 """Time for a node's engine to list its volumes. It includes a login."""
+
+PULL_S = 30.0
+"""Time for a new volume's node to pull an image, which tells its user. The workload's reconcile waits meanwhile."""
 
 TRIES = 5
 """Attempts at a change of labels that fails with a version conflict."""
@@ -114,14 +124,14 @@ class PinPlan:
     changes: each volume's next record, or None to release it.
     toggles: the volumes whose labels must be closed or opened, each with its node. A closed label lets no task start.
     unsearched: the new volumes whose repositories must be asked for backups first.
-    new_paths: the volumes of paths that a container is about to mount, perhaps for the first time.
+    unused: the volumes that a container is about to mount, perhaps for the first time.
     """
 
     pins: ServicePins
     changes: Mapping[str, Pin | None] = field(default_factory=dict)
     toggles: Sequence[tuple[str, Node]] = ()
     unsearched: Sequence[NewVolume] = ()
-    new_paths: Sequence[str] = ()
+    unused: Sequence[str] = ()
 
 
 class Pins:
@@ -300,7 +310,7 @@ class Pins:
         except (UnavailableError, NotFoundError) as error:
             return PinPlan(ServicePins.unknown(self._kept(user), str(error)))
         starts = _is_deploy(user, own) and not _is_stopped(user) and not plan.pins.hold
-        return replace(plan, new_paths=unused_path_volumes(user.spec, own)) if starts else plan
+        return replace(plan, unused=unused_volumes(user.spec, own)) if starts else plan
 
     async def carry_out(self, user: VolumeUser, plan: PinPlan) -> None:
         """Make the plan's changes. A new volume comes last, so that it never exists without its pin."""
@@ -314,22 +324,41 @@ class Pins:
             self.search(new)
         if plan.changes:
             await self._change_all(user, plan)
-        await self.create_paths(user, plan.new_paths)
+        await self.create_volumes(user, plan.unused)
 
-    async def create_paths(self, user: VolumeUser, volumes: Collection[str]) -> None:
-        """Create these volumes of paths on their pinned nodes, writable for all, if no node has them.
+    async def create_volumes(self, user: VolumeUser, volumes: Collection[str]) -> None:
+        """Create these volumes on their pinned nodes, writable for all, if that is needed and no node has them.
 
         Call it only just before a container starts. The lock keeps a restore from beginning meanwhile.
         """
-        for volume in (volume for volume in self._kept(user) if volume in volumes):
+        wanted = [volume for volume in self._kept(user) if volume in volumes]
+        are_left = await asyncio.gather(*(self._is_left_to_docker(user, volume) for volume in wanted))
+        for volume in (volume for volume, is_left in zip(wanted, are_left, strict=True) if not is_left):
             async with self.lock(user.cluster):
                 nodes = await user.manager.nodes()
-                home = next((node for node in nodes if volume in volumes_on(node)), None)
-                if home and (cause := await self._create_path(user, volume, home, nodes)):
+                home = _home_of(volume, nodes)
+                if home and (cause := await self._create_volume(user, volume, home, nodes)):
                     key = Key(Kind.WORKLOAD, user.spec.name)
                     self._event_log.report(key, "VolumeNotWritable", not_writable(volume, home, cause))
 
-    async def _create_path(self, user: VolumeUser, volume: str, home: Node, nodes: Sequence[Node]) -> str:
+    async def _is_left_to_docker(self, user: VolumeUser, volume: str) -> bool:
+        """Whether it is a named volume that only root will write, or whose node is out of reach."""
+        if volume in path_volumes(user.spec):
+            return False
+        home = _home_of(volume, await user.manager.nodes())
+        if home is None:
+            return True
+        at_home = await self.look_for(user.cluster, volume, [home])
+        if at_home.has:
+            return False  # its creation may have been interrupted
+        if not at_home.lacks or (engine := await self._engine_of(user.cluster, home)) is None:
+            return True
+        others = (spec for spec in await self.declared(user.cluster) if spec.name != user.spec.name)
+        specs = (replace(user.spec, image=image_of(user.service)), *others)
+        writers = (spec for spec in specs if volume in kept_volumes(spec, written=True))
+        return all(await asyncio.gather(*(_starts_as_root(spec, engine, user.manager) for spec in writers)))
+
+    async def _create_volume(self, user: VolumeUser, volume: str, home: Node, nodes: Sequence[Node]) -> str:
         """Create one volume on `home`, if it is new. Returns the reason why a new one is left to Docker, or ""."""
         at_home = await self.look_for(user.cluster, volume, [home])
         if not may_create(self.transfers.of(user.cluster, volume), at_home):
@@ -339,7 +368,7 @@ class Pins:
         if (engine := await self._engine_of(user.cluster, home)) is None:
             return "skep cannot reach its node's engine"
         try:
-            await engine.data_volumes.create_writable(volume, path_volumes(user.spec)[volume])
+            await engine.data_volumes.create_writable(volume, volume_labels(user.service, volume))
         except (RejectedError, DeniedError) as error:
             return str(error)
         return ""
@@ -516,6 +545,21 @@ class Pins:
         spare = await self._spare_node(user) if any(map(is_stranded, found)) else ""
         pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes), spare)
         return PinPlan(pins, changes)
+
+
+def _home_of(volume: str, nodes: Sequence[Node]) -> Node | None:
+    """The node with the volume's label."""
+    return next((node for node in nodes if volume in volumes_on(node)), None)
+
+
+async def _starts_as_root(spec: WorkloadSpec, home: Engine, manager: Engine) -> bool:
+    """Whether the workload is known to start as root. If needed, this pulls its image on `home`, as its task would."""
+    if spec.user:
+        return is_root(spec.user)
+    image = await home.image(spec.image) or await manager.image(spec.image)
+    if image is None and await home.pull_image(spec.image, timeout_s=PULL_S):
+        image = await home.image(spec.image)
+    return image is not None and is_root(image.user)
 
 
 def _labels_to_toggle(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:

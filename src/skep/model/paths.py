@@ -44,9 +44,9 @@ def mounted_paths(spec: WorkloadSpec) -> dict[str, str]:
     return {str(mount.get("Target")): _volume_labels(mount)[PATH_LABEL] for mount in _path_mounts(spec)}
 
 
-def path_volumes(spec: WorkloadSpec) -> dict[str, dict[str, str]]:
-    """The volumes of a service's paths, each with the labels that its mount would create it with."""
-    return {str(mount.get("Source")): _volume_labels(mount) for mount in _path_mounts(spec)}
+def path_volumes(spec: WorkloadSpec) -> set[str]:
+    """The volumes of a service's paths."""
+    return {str(mount.get("Source")) for mount in _path_mounts(spec)}
 
 
 def _path_mounts(spec: WorkloadSpec) -> list[JsonObject]:

@@ -1,6 +1,7 @@
-"""The mode of a path's new volume on real Engines, and PostgreSQL's start in such a volume."""
+"""The mode of a new volume on real Engines, and PostgreSQL's start in such a volume."""
 
 import asyncio
+import json
 import secrets
 from collections.abc import Iterator
 
@@ -8,6 +9,7 @@ import pytest
 
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import Entry, example_entries
+from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.waiting import eventually
 from tests.engines import postgres
 from tests.engines.debian import engine_programs
@@ -58,6 +60,38 @@ def test_an_existing_volume_changes_only_after_an_interruption(engine: HostEngin
     engine.docker("create", "--name=begun.writer", "--volume=begun:/volume", IMAGE, "true")
     assert mode_and_files(engine, create_writable(engine, "begun")) == ["777"]
     engine.docker("volume", "rm", "begun")
+
+
+@pytest.mark.slow
+def test_a_stacks_user_can_write_its_new_named_volumes() -> None:
+    def service(image: str, *volumes: str, **keys: str) -> dict[str, object]:
+        sleep = {"command": ["sleep", "1d"], "stop_signal": "SIGKILL", "deploy": {"endpoint_mode": "dnsrr"}}
+        return {"image": image, "volumes": [f"{name}:/{name}" for name in volumes], **sleep, **keys}
+
+    def shell(name: str, script: str) -> list[str]:
+        return engine.docker("exec", engine.docker("ps", "-qf", f"name=shop_{name}"), "sh", "-c", script).split()
+
+    with host_engine() as engine:
+        engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1")
+        engine.docker("volume", "create", "shop_old")
+        entries = [*example_entries(), Entry("own", mode=0o750)]
+        services = {
+            "image": service(engine.import_image("example/user:1", entries, "USER 1000"), "uploads", "own", "old"),
+            "file": service(engine.import_image(IMAGE, entries), "pages", user="1000:1000"),
+            "root": service(IMAGE, "logs"),
+        }
+        file = {"services": services, "volumes": {name: {} for name in ("uploads", "own", "old", "pages", "logs")}}
+        skep = ProxiedSkep(engine, "", clusters={"prod": [engine.endpoint]})
+        try:
+            skep.start()
+            skep.run("stack", "deploy", "-c", "-", "--resolve-image=never", "--wait", "shop", text=json.dumps(file))
+            assert shell("image", "touch /uploads/a && id -u && stat -c %a /own /old") == ["1000", "750", "755"]
+            assert shell("file", "touch /pages/a && id -u") == ["1000"]
+            assert shell("root", "stat -c %a /logs") == ["755"]
+            assert len(engine.docker("volume", "ls", "-qf", "label=com.docker.stack.namespace=shop").split()) == 4
+        finally:
+            engine.docker("swarm", "leave", "--force")
+            skep.remove()
 
 
 @pytest.mark.parametrize(

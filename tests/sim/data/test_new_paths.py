@@ -1,16 +1,19 @@
-"""skep creates the volume of a `./path` writable for all, but never where it could hide data."""
+"""skep creates a volume writable for all if its service may need that, but never where it could hide data."""
 
 from collections.abc import Mapping
+from functools import partial
 from unittest.mock import Mock
 
 import pytest
 
+from skep.model.engine import Image
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.runs import RunRequest
 from skep.model.transfers import TransferKind, TransferState
 from skep.planner.volumes.new_paths import may_create
 from skep.planner.volumes.pins import VolumePresence
 from skep.specs.compose.host import StackFolder
+from tests.fakes import engine_local
 from tests.fakes.data_volumes import FakeDataVolumes
 from tests.sim.data.backed_up import BackedUp, with_repository
 from tests.sim.data.test_first_use import inherit
@@ -33,7 +36,7 @@ def warnings(shop: BackedUp) -> list[str]:
 
 
 @pytest.mark.parametrize("is_pinned", [False, True])
-def test_only_a_paths_volume_is_created_writable(is_pinned: bool) -> None:
+def test_for_root_only_a_paths_volume_is_created_writable(is_pinned: bool) -> None:
     async def test(shop: BackedUp) -> None:
         shop.set_policy()
         mount_path(shop)
@@ -47,6 +50,67 @@ def test_only_a_paths_volume_is_created_writable(is_pinned: bool) -> None:
         assert volume.labels == {"com.docker.stack.namespace": "shop", "skep.path": "./data"}
 
     with_repository(test)()
+
+
+@pytest.mark.parametrize(
+    ("user", "image_user", "is_created"),
+    [("", "node", True), ("1000:1000", "", True), ("", "", False), ("", "root", False), ("0:1000", "node", False)],
+)
+def test_a_named_volume_is_created_writable_unless_its_service_is_root(
+    user: str, image_user: str, is_created: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test(shop: BackedUp) -> None:
+        shop.db |= {"user": user} if user else {}
+        await shop.deploy()
+        assert created_on(shop) == (shop.runs_on() if is_created else [])
+        assert shop.node().host.volumes[VOLUME].labels == {"com.docker.stack.namespace": "shop"}
+        assert warnings(shop) == []
+
+    monkeypatch.setattr(engine_local, "Image", partial(Image, user=image_user))
+    with_repository(test)()
+
+
+@pytest.mark.parametrize("is_in_registry", [True, False])
+def test_a_missing_image_is_pulled_for_its_user_or_else_counts_as_not_root(is_in_registry: bool) -> None:
+    async def test(shop: BackedUp) -> None:
+        shop.db["image"] = "other:1"
+        if is_in_registry:
+            shop.sim.world.registry["other:1"] = f"sha256:{'a' * 64}"
+        await shop.send()
+        await shop.sim.clock.sleep(60)
+        assert bool(created_on(shop)) != is_in_registry
+
+    with_repository(test)()
+
+
+@pytest.mark.parametrize(("mount", "is_created"), [("data:/data", True), ("data:/data:ro", False)])
+def test_a_writer_that_starts_later_counts(mount: str, is_created: bool) -> None:
+    async def test(shop: BackedUp) -> None:
+        shop.file["services"]["web"] = {"image": "web:1", "user": "1000", "volumes": [mount], "deploy": {"replicas": 0}}
+        await shop.deploy()
+        assert bool(created_on(shop)) == is_created
+
+    with_repository(test)()
+
+
+@with_repository
+async def test_a_new_user_changes_no_existing_volume(shop: BackedUp) -> None:
+    await shop.deploy()
+    shop.db["user"] = "1000"
+    await shop.deploy()
+    assert created_on(shop) == []
+
+
+@with_repository
+async def test_no_named_volume_is_created_while_a_backup_must_fill_it(shop: BackedUp) -> None:
+    inherit(shop)
+    shop.db["user"] = "1000"
+    await shop.send()
+    assert "WaitingForVolume" in await shop.problems()
+    assert await shop.transfer(TransferKind.RESTORE) is TransferState.SUCCEEDED
+    await shop.sim.clock.sleep(40)
+    assert shop.restic.content(shop.node().host, VOLUME).rows == ("row",)
+    assert created_on(shop) == []
 
 
 @with_repository

@@ -16,7 +16,6 @@ from skep.model.engine import EXITED_STATES, WANTED_STATES, ClusterKind
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
-from skep.model.paths import path_volumes
 from skep.model.remarks import Remark, as_notes
 from skep.model.runs import RUN_LABEL, Job, RunPlanView, StoredRun
 from skep.model.service_stop import without_stop
@@ -224,7 +223,7 @@ class JobBuilder:
         running = replace(spec, count=max(1, spec.count))
         user = VolumeUser(running, cluster, manager, body, fingerprint="", is_asked_anew=True, was_deployed=())
         if {*kept_volumes(spec)} <= {*pins_of(body)}:
-            await self.pins.create_paths(user, path_volumes(spec))
+            await self.pins.create_volumes(user, kept_volumes(spec))
             return body
         plan = await self.pins.plan(user)
         await self.pins.carry_out(user, plan)

@@ -1,4 +1,7 @@
-"""Decides whether skep creates the volume of a `./path` itself, so that a service which is not root can write it.
+"""Decides whether skep creates a new volume itself, so that a service which is not root can write it.
+
+Docker gives a new volume to root, unless the image has the mount's folder. skep therefore creates the volume of each
+`./path`, and a named volume that another user writes.
 
 Restores, rebuilds and pins take an existing volume for its data. So skep creates only a volume that Docker is about to
 create anyway: it is pinned, its service waits for nothing, and a container is about to start.
@@ -7,19 +10,31 @@ create anyway: it is pinned, its service waits for nothing, and a container is a
 from collections.abc import Sequence
 
 from skep.model.engine import Node
-from skep.model.paths import path_volumes
+from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import WorkloadSpec
 from skep.model.transfers import TransferRecord
-from skep.model.volumes import local_volumes
+from skep.model.volumes import kept_volumes, local_volumes
 from skep.planner.volumes.pins import VolumePresence
 from skep.planner.volumes.sites import SwarmData
 
 
-def unused_path_volumes(spec: WorkloadSpec, data: SwarmData) -> tuple[str, ...]:
-    """The volumes of the workload's paths, without those that a service with a container mounts."""
+def unused_volumes(spec: WorkloadSpec, data: SwarmData) -> tuple[str, ...]:
+    """The workload's kept volumes, without those that a service with a container mounts."""
     started = (service for service in data.services if any(task.container_id for task in data.tasks_of(service)))
     used = {volume for service in started for volume in local_volumes(service.spec)}
-    return tuple(volume for volume in path_volumes(spec) if volume not in used)
+    return tuple(volume for volume in kept_volumes(spec) if volume not in used)
+
+
+def is_root(user: str) -> bool:
+    """Whether a container with this `USER`, such as `node` or `0:0`, starts as root."""
+    return user.partition(":")[0] in ("", "0", "root")
+
+
+def volume_labels(service: JsonObject, volume: str) -> dict[str, str]:
+    """The labels with which the mount in a service's spec would create the volume."""
+    mounts = list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")
+    mount = next((mount for mount in mounts if value_at(mount, "Source") == volume), None)
+    return {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
 
 
 def may_create(record: TransferRecord, at_home: VolumePresence) -> bool:
