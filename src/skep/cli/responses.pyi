@@ -234,7 +234,8 @@ class DeliveryView(TypedDict):
     `restored`: the store has gone back in time, and the stack's services or retention wait for its current files.
     `hosts` are the host names that the stack's newest generation takes from the proxy.
     `abandonedJobs`: that generation leaves these jobs as they were, because their builds were rolled back.
-    `lacksBackups`: the stack gets scheduled backups with its next deploy, even if that has the same files."""
+    `lacksBackups`: the stack gets scheduled backups with its next deploy, even if that has the same files.
+    `scaled` are the full names of the services that a user has given another count since that generation, except 0."""
 
     stack: str
     mark: str
@@ -245,6 +246,7 @@ class DeliveryView(TypedDict):
     rolledBack: bool
     abandonedJobs: list[str]
     lacksBackups: bool
+    scaled: list[str]
 
 class DeployView(TypedDict):
     """The newest deploy of a stack. Services go by their names in the stack file.
@@ -302,6 +304,7 @@ class DescriptionView(TypedDict):
     commit: str
     imageCommit: str
     deploy: DeployView | None
+    isLeftJob: bool
     volumes: list[VolumeView]
 
 class DiskSummary(TypedDict):
@@ -524,12 +527,14 @@ class Fault(TypedDict):
     """One error in the user's input.
 
     `path` uses the documented field names (`Properties.Allocation.Size`), and is empty for a whole document. `file` is
-    the name that the user gave (`standard input` for `-`). `line` counts from 1; 0 is unknown."""
+    the name that the user gave (`standard input` for `-`). `line` counts from 1; 0 is unknown.
+    A `lasting` error needs an edit of the input: no other change of the site removes it."""
 
     message: str
     path: str
     file: str
     line: int
+    lasting: bool
 
 class FieldView(TypedDict):
     """A changed spec field. `change` is added, changed or removed. `old` and `new` are plain text or JSON; both are
@@ -661,7 +666,8 @@ class KeyView(TypedDict):
     that still runs. Both are empty if no such replica runs, or if its build is unknown.
     `commit` is the full ID of the source's commit whose version a stack has now, or empty.
     `imageCommit` is the start of the commit from which skep has built `image`, or empty. `+uncommitted` follows it if
-    the source had such changes. A stack has those of all its builds, with commas between them."""
+    the source had such changes. A stack has those of all its builds, with commas between them.
+    `isLeftJob`: it is an unfinished job that a rollback of its stack has kept. Only a deploy runs it again."""
 
     key: str
     kind: str
@@ -697,6 +703,7 @@ class KeyView(TypedDict):
     commit: str
     imageCommit: str
     deploy: DeployView | None
+    isLeftJob: bool
 
 class LeaderView(TypedDict):
     """The leadership, as the responding `server` sees it.

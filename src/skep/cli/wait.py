@@ -498,6 +498,8 @@ def judge(goal: Goal, view: KeyView | None, waited_s: float = math.inf) -> Progr
         return _rolled_back(view, undone)
     if failed_line := _stop_failure(goal, view):
         return failed_line
+    if goal.stopped is False and view.get("isLeftJob"):  # a start does not run it, so its old failure does not count
+        return ProgressLine(goal.key, "-", "Kept", "only a deploy runs it again", done=True)
     scales_while_paused = state.word == "Paused" and goal.count
     is_settled = state.word in AT_REST or (scales_while_paused and _is_counted(view))
     done = is_settled and view["generation"] >= goal.generation and not goal.gone

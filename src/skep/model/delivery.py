@@ -31,6 +31,7 @@ class DeliveryView:
     `hosts` are the host names that the stack's newest generation takes from the proxy.
     `abandonedJobs`: that generation leaves these jobs as they were, because their builds were rolled back.
     `lacksBackups`: the stack gets scheduled backups with its next deploy, even if that has the same files.
+    `scaled` are the full names of the services that a user has given another count since that generation, except 0.
     """
 
     stack: str
@@ -42,3 +43,4 @@ class DeliveryView:
     rolled_back: bool = False
     abandoned_jobs: tuple[str, ...] = ()
     lacks_backups: bool = False
+    scaled: tuple[str, ...] = ()

@@ -38,12 +38,14 @@ class Fault:
 
     `path` uses the documented field names (`Properties.Allocation.Size`), and is empty for a whole document. `file` is
     the name that the user gave (`standard input` for `-`). `line` counts from 1; 0 is unknown.
+    A `lasting` error needs an edit of the input: no other change of the site removes it.
     """
 
     message: str
     path: str = ""
     file: str = ""
     line: int = 0
+    lasting: bool = False
 
     def __str__(self) -> str:
         line = str(self.line) if self.line else ""

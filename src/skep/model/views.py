@@ -104,6 +104,7 @@ class KeyView:
     `commit` is the full ID of the source's commit whose version a stack has now, or empty.
     `imageCommit` is the start of the commit from which skep has built `image`, or empty. `+uncommitted` follows it if
     the source had such changes. A stack has those of all its builds, with commas between them.
+    `isLeftJob`: it is an unfinished job that a rollback of its stack has kept. Only a deploy runs it again.
     """
 
     key: str
@@ -140,6 +141,7 @@ class KeyView:
     commit: str = ""
     image_commit: str = ""
     deploy: DeployView | None = None
+    is_left_job: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.install.stacks.plan import plan_stacks
 from skep.cli.install.stacks.server import StackServer
 from skep.installation.builds.records import FolderRecords
 from skep.installation.server_settings import FolderSettings
@@ -192,3 +193,36 @@ def test_a_service_that_was_scaled_to_zero_is_no_success(site: Roads) -> None:
     site.laptop.post("/v1/workloads/shop_web/scale", {"count": 0})
     site.laptop.run(site.site.sleep(60))
     assert "skep workload scale shop_web 1" in failure(site, "shop")
+
+
+def dry_run_blocks(roads: Roads, *, deploys_first: bool = True) -> list[str]:
+    return plan_stacks(
+        roads.laptop, roads.laptop.read(), StackOptions(is_dry_run=True, deploys_first=deploys_first)
+    ).blocked
+
+
+def test_a_dry_run_fails_for_a_host_folder_whatever_comes_first(site: Roads) -> None:
+    site.start(Road.INSTALL, DATA)
+    site.write({**stack(volumes=["data:/data", "/srv/uploads:/uploads"]), **WIKI})
+    assert dry_run_blocks(site, deploys_first=False) == ["stack/shop"]
+    assert "the host folder /srv/uploads" in failure(site)
+    assert site.laptop.steps == ["deploy wiki", "ready wiki"]
+
+
+@pytest.mark.slow
+def test_a_dry_run_fails_for_a_clash_unless_an_earlier_step_may_end_it(site: Roads) -> None:
+    site.start(Road.INSTALL, stack(name="wiki", ports=["80:80"]))
+    site.write({**stack(ports=["80:80"]), **stack(name="wiki", ports=["80:80"])})
+    assert dry_run_blocks(site) == ["stack/shop"]
+    assert not dry_run_blocks(site, deploys_first=False)
+    site.write({**stack(ports=["80:80"]), **WIKI})
+    assert not dry_run_blocks(site)
+
+
+def test_a_deploy_of_only_a_blocked_stack_ends_before_its_question(site: Roads) -> None:
+    site.start(Road.INSTALL, DATA)
+    site.write(stack("files:/data"))
+    plan = release_of(site, StackOptions()).preview([])
+    plan.describe()
+    with pytest.raises(CommandError, match=r"(?s)the deploy is blocked.*--accept-loss shop_data.*Nothing was deployed"):
+        plan.require_deployable()

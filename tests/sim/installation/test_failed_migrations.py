@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from skep.cli import polling, transfer_wait
+from skep.cli.commands import lifecycle
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.stacks.deploys import deliver_stacks
@@ -64,7 +65,8 @@ class Shop:
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     with new_site(tmp_path) as admin:
         time = SimpleNamespace(time=admin.site.clock.wall_s, monotonic=polling.time.monotonic, sleep=admin.sleep)
-        monkeypatch.setattr(transfer_wait, "time", time)
+        for module in (transfer_wait, lifecycle):
+            monkeypatch.setattr(module, "time", time)
         assert not deliver_repositories(admin, admin.settings)
         shutil.rmtree(admin.folder.stacks_path / "wiki")
         admin.site.sim.world.registry["web:2"] = f"sha256:{'2' * 64}"
@@ -157,3 +159,10 @@ def test_a_deploy_backs_up_before_it_repeats_a_rolled_back_job(shop: Shop) -> No
     with pytest.raises(CommandError, match="non-zero exit"):
         deliver_stacks(shop.admin, shop.admin.read(), StackOptions(timeout_s=300, named=["shop"]))
     assert (shop.runs(), shop.backups()) == (3, backups + 1)
+
+
+def test_a_stop_and_a_start_pass_over_a_rolled_back_job(shop: Shop) -> None:
+    roll_back_migration(shop)
+    assert "a start runs the new spec" not in shop.succeed("skep stack stop shop --wait")
+    shop.succeed("skep stack start shop --wait")
+    assert shop.runs() == 2

@@ -5,6 +5,8 @@ import pytest
 from skep.model.risks import Road
 from tests.sim.installation.roads import Roads
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
+from tests.sim.installation.test_deploy import failure, success
+from tests.sim.installation.test_deploy import site as site  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import ON_16
 
 
@@ -27,3 +29,14 @@ def test_a_scaled_database_is_a_problem_until_it_has_one_replica(roads: Roads) -
     assert "SecondWriter" in reasons(roads)
     scale(roads, 1)
     assert "SecondWriter" not in reasons(roads)
+
+
+def test_only_a_deploy_that_names_the_stack_resets_a_count(site: Roads) -> None:
+    site.start(Road.INSTALL, ON_16)
+    scale(site, 2)
+    assert "shop_web was scaled by hand, which stays" in site.send(Road.INSTALL, ON_16).told
+    assert "shop_web was scaled by hand. To reset them, run `skep deploy shop`" in failure(site)
+    assert len(site.site.tasks()) == 2
+    assert "deploy.replicas: 2 -> 1" in success(site, "shop")
+    assert len(site.site.tasks()) == 1
+    assert "scaled" not in success(site)

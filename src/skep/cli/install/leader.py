@@ -149,6 +149,7 @@ class ApiLeader:
         source = self.handover.plan(client, self.stacks)
         installed = installed_defaults(client) if client else None
         switches = self.switch.is_due(installed)
+        self.options = replace(self.options, deploys_first=is_final and not (groups or repositories or switches))
         stacks = self._plan_stacks(client, is_new=is_new, switches=switches)
         stack_lines = summed_up(stacks, self.stacks, self.options) if self.is_short else stacks.lines
         self._told = [*stacks.lines, *stack_lines]

@@ -94,7 +94,7 @@ class ApiRelease:
             self._with_retries(self._require_repositories)
             self.exchange.fetch(self._client)
             warnings = self._build_warnings()
-            pending = compare_stacks(self._client, self.stacks, self.options)
+            pending = compare_stacks(self._client, self.stacks, replace(self.options, deploys_first=True))
         preview = Preview(content_differs=pending.has_work, stacks=pending.due, files=files_of(self.stacks))
         describe = partial(self._describe, pending, self.stacks, warnings)
         return ReleasePlan(self.exchange.completed(preview), describe, self._require_deployable)

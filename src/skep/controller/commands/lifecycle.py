@@ -316,7 +316,7 @@ class Lifecycle:
         order = (f"{verb}s after {', '.join(target.after)}",) if target.after else ()
         if verb == "stop":
             runs = (f"run {run} goes on. To end it, run `skep job cancel {spec.name} {run}`" for run in target.runs)
-            notes = (*order, *_stop_warnings(target), *runs)
+            notes = (*order, *(() if self._has_finished(target) else _stop_warnings(target)), *runs)
             return PlanView(key, DONE[verb], effects=_effects("stop", target.view.current), remarks=as_notes(notes))
         if self._has_finished(target):
             return PlanView(key, DONE[verb], remarks=(Remark("it has finished, and does not run again"),))

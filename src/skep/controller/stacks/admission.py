@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
@@ -52,7 +53,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     if survey.cluster.kind is ClusterKind.SWARM:
         yield from dict.fromkeys(_port_faults(survey))
         yield from _port_swap_faults(survey)
-        yield from swarm_service_faults(survey.workloads)
+        yield from _lasting(swarm_service_faults(survey.workloads))
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINER_CLUSTERS:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
@@ -68,7 +69,11 @@ def host_folder_faults(survey: StackSurvey) -> Iterator[Fault]:
     before = survey.before
     stored = workloads_of(stack_of(before.spec), "") if before and not before.fault else ()
     earlier = [*stored, *survey.deployed(), *survey.unmanaged()]
-    yield from folder_faults(survey.workloads, earlier, has_paths=survey.site.is_installed)
+    yield from _lasting(folder_faults(survey.workloads, earlier, has_paths=survey.site.is_installed))
+
+
+def _lasting(faults: Iterable[Fault]) -> Iterator[Fault]:
+    return (replace(fault, lasting=True) for fault in faults)
 
 
 def _defaults_faults(survey: StackSurvey) -> Iterator[Fault]:

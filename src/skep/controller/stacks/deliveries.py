@@ -5,6 +5,7 @@ That is the stack's *delivery*. Its *mark* is the sender's keyed hash of the ren
 
 import hashlib
 import json
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.retention_holds import RetentionHolds
@@ -13,7 +14,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of
-from skep.controller.repository.stack_workloads import workload_key
+from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads, workload_key
 from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.spec import Key, Kind
@@ -51,9 +52,13 @@ class Deliveries:
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""
-        views = filter(None, map(self.view, await self.catalog.list(Kind.STACK)))
+        workloads = {document.key.name: document for document in await self.catalog.list(Kind.WORKLOAD)}
         waiting = await self.uncovered.waiting_stacks()
-        return tuple(replace(view, lacks_backups=view.stack in waiting) for view in views)
+        return tuple(
+            replace(view, lacks_backups=view.stack in waiting, scaled=_scaled(stack, workloads))
+            for stack in await self.catalog.list(Kind.STACK)
+            if (view := self.view(stack))
+        )
 
     def view(self, document: SpecDocument) -> DeliveryView | None:
         view = _view(document)
@@ -96,6 +101,12 @@ def _view(document: SpecDocument) -> DeliveryView | None:
         rolled_back=bool(replaced and deploy.restores) and not _returns_to(document, delivery),
         abandoned_jobs=deploy.abandoned_jobs,
     )
+
+
+def _scaled(stack: SpecDocument, workloads: Mapping[str, SpecDocument]) -> tuple[str, ...]:
+    """The stack's scaled services. `workloads` are all stored ones, by name."""
+    wanted = wanted_workloads(stack.spec, stack_of(stack.spec).cluster).values()
+    return tuple(spec.name for spec in wanted if scaled_count(stack, workloads.get(spec.name), spec))
 
 
 def _returns_to(document: SpecDocument, delivery: Delivery) -> bool:

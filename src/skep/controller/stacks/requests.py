@@ -85,7 +85,7 @@ from skep.planner.stacks.before_release import (
     backup_note,
     backup_outage_note,
     backup_scope,
-    changed_images,
+    changed_services,
     failed_release,
     kept_note,
     stop_warning,
@@ -501,7 +501,8 @@ class StackRequests:
             name for name in images.failed if name in survey.services and "@" in image_of(survey.services[name].spec)
         )
         reruns = planned_reruns(survey, services, await self.undone_jobs.of(survey.spec.name))
-        return sorted({*changed_images(services, survey.workloads, own), *unknown, *reruns})
+        changed = changed_services(services, survey.workloads, own, survey.spec.contents.awaited)
+        return sorted({*changed, *unknown, *reruns})
 
     async def _backup_scope(self, survey: StackSurvey, *, can_freeze: bool = True) -> BackupScope:
         """Work out what a set before this release would hold and stop.
@@ -537,7 +538,7 @@ class StackRequests:
         return bool((await self._backup_scope(await self.survey(spec, [spec]))).dumps)
 
     async def needs_set(self, document: SpecDocument) -> bool:
-        """Whether the stored deploy, which has not begun, changes an image. Raises NotReadyError if that is unknown."""
+        """Whether the stored deploy, which has not begun, needs a backup. Raises NotReadyError if that is unknown."""
         spec = stack_of(document.spec)
         images = self._images(PLAIN)
         survey = await self._survey_stored(spec)

@@ -14,4 +14,5 @@ def as_left_job(view: KeyView) -> KeyView:
     conditions = (replace(one, message=with_other_advice(one.message, FIX_LEFT_JOB)) for one in view.conditions)
     members = (replace(one, next=_NOT_REPEATED) if one.next == NOT_REPLACED else one for one in view.members)
     waiting = (with_other_advice(text, FIX_LEFT_JOB) for text in view.waiting)
+    view = replace(view, is_left_job=True)
     return replace(view, conditions=tuple(conditions), members=tuple(members), waiting=tuple(waiting))

@@ -248,7 +248,7 @@ def summaries(stack: str, effects: PolicyEffects, now_s: float) -> dict[Remark, 
     frequent = f", and every {duration_text(policy.every_s)}" if policy.every_s else ""
     content = ", ".join(map(_content_text, effects.data.members))
     when = due_text(policy.schedule, policy.timezone, now_s) + frequent
-    brief = f"backed up to {policy.to} {when}: {content}. {kept_text(policy.keep)}"
+    brief = f"will be backed up to {policy.to} {when}: {content}. {kept_text(policy.keep)}"
     return {Remark(_summary(stack, effects, now_s)): Remark(brief)}
 
 

@@ -34,11 +34,11 @@ AHEAD_OF_COPIES_S = 30.0
 """If the copies of builds outlast a backup by more, the deploy takes another, since a restore would lose that time."""
 
 
-def changed_images(
+def changed_services(
     plans: Sequence[ServicePlanView],
     wanted: Sequence[WorkloadSpec],
     stored: Mapping[str, WorkloadSpec],
-    awaited: Collection[str] = (),
+    awaited: Collection[str],
 ) -> list[str]:
     """The services that get another image, and the jobs that run. `stored` are the stack's workloads, by name.
 

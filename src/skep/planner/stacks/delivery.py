@@ -33,6 +33,8 @@ class Verdict(Enum):
     """It is delivered, but `skep deploy --prune` has found parts that are in no file."""
     UNSAVED = auto()
     """It is delivered, but lacks the usual backups, and the user has asked for it by name."""
+    SCALED = auto()
+    """It is delivered, but a user has scaled a service since, and has now asked for the stack by name."""
     REPLACED = auto()
     """A user has deployed or rolled back since. That stays."""
     ABANDONED = auto()

@@ -254,6 +254,7 @@ export interface DeliveryView {
   rolledBack: boolean;
   abandonedJobs: Array<string>;
   lacksBackups: boolean;
+  scaled: Array<string>;
 }
 
 export interface DeployView {
@@ -302,6 +303,7 @@ export interface DescriptionView {
   commit: string;
   imageCommit: string;
   deploy: DeployView | null;
+  isLeftJob: boolean;
   volumes: Array<VolumeView>;
 }
 
@@ -478,6 +480,7 @@ export interface Fault {
   path: string;
   file: string;
   line: number;
+  lasting: boolean;
 }
 
 export interface FieldView {
@@ -617,6 +620,7 @@ export interface KeyView {
   commit: string;
   imageCommit: string;
   deploy: DeployView | null;
+  isLeftJob: boolean;
 }
 
 export interface LeaderView {

@@ -47,6 +47,8 @@ class Comparison:
             return Verdict.CHANGED  # the mark covers jobs that the delivery has left out
         if verdict is Verdict.DELIVERED and name in self._named and self._last[name].lacks_backups:
             return Verdict.UNSAVED
+        if verdict is Verdict.DELIVERED and name in self._named and self._last[name].scaled:
+            return Verdict.SCALED
         return Verdict.NAMED if name in self._named and verdict in (Verdict.REPLACED, Verdict.ABANDONED) else verdict
 
     def _is_due(self, verdict: Verdict) -> bool:
@@ -125,6 +127,8 @@ class Comparison:
     def _stack_notes(self, name: str, deployed: DeployedStack, *, is_renewed: bool) -> Iterator[str]:
         if self.verdicts[name] is Verdict.REPLACED and not is_renewed:
             yield f"{self._kept(name)}. {self._way_on(name)}"
+        if self.verdicts[name] is Verdict.DELIVERED and not is_renewed and (scaling := self._scaling(name)):
+            yield f"{scaling}, which stays. To return to the folder's counts: `{self._command(name)}`"
         if name not in self.due and deployed.trouble:
             yield f"unchanged in the folder, but {deployed.trouble}"
         declared = {service.name for service in self._stacks[name].spec.contents.services}
@@ -163,10 +167,17 @@ class Comparison:
                 cause = f"It has stopped services: run `skep stack start {name}`"
             elif commands := self._scaling_up(name):
                 cause = f"It has services without replicas: run {' and '.join(commands)}"
+            elif scaling := self._scaling(name):
+                cause = f"It has other counts, because {scaling}. To reset them, run `{self._command(name)}`"
             else:
                 continue
             failures.append(f"stack/{name}: the folder's version does not run. {cause}")
         return failures
+
+    def _scaling(self, name: str) -> str:
+        """Name the services whose counts differ from the folder's, or return ""."""
+        scaled = self._last[name].scaled
+        return plain(f"{', '.join(scaled)} {'was' if len(scaled) == 1 else 'were'} scaled by hand") if scaled else ""
 
     def _scaling_up(self, name: str) -> list[str]:
         """The commands that give the folder's counts back to the services that a user has scaled to 0."""

@@ -30,6 +30,7 @@ class StackOptions:
     named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
     skipped: stacks of the folder that are neither compared nor deployed. They need not have been read.
     refused: stacks that the plan has refused, with the reasons. They are not deployed, and count as failed.
+    deploys_first: the command changes no server, group or repository before it deploys.
     has_source: the folder has a git source, so `skep deploy` is no remedy.
     builds_again: the command builds after its plan, so the plan has the builds from before.
     is_short: the user gets the short report, whose plan also has the stacks that only a new build would change.
@@ -52,6 +53,7 @@ class StackOptions:
     named: Collection[str] = ()
     skipped: Collection[str] = ()
     refused: Mapping[str, str] = field(default_factory=dict)
+    deploys_first: bool = False
     has_source: bool = False
     builds_again: bool = False
     is_short: bool = False

@@ -7,7 +7,7 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
-from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer
+from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, is_certain_refusal
 from skep.cli.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
 from skep.model.json import JsonObject, value_at
@@ -33,6 +33,7 @@ _ACTIONS = {
     Verdict.MOVED: "deploy again, because of --pull",
     Verdict.PRUNABLE: "deploy again, because of --prune",
     Verdict.UNSAVED: "deploy again, so that it gets backups",
+    Verdict.SCALED: "deploy again, which resets the counts that were scaled by hand",
     Verdict.NAMED: "deploy again",
 }
 
@@ -221,19 +222,22 @@ def _planned(
     request = found.due | {name: _with_next_images(stack, expected)}
     try:
         plan = server.plan(name, [request[other] for other in sorted(found.needs[name] if is_due else [name])])
-    except RefusedImageError as error:
-        details = [INDENT + remark_line(Remark(line, Severity.BLOCKED)) for line in str(error).splitlines()]
-        entry = replace(entry, action=_BLOCKED, is_ordinary=False, details=details, is_blocked=True)
-        return replace(entry, obstacle=f"stack/{name}: {plain(str(error))}", refusal=str(error))
     except CommandError as error:
-        obstacle = f"stack/{name}: {plain(str(error))}"
-        return replace(entry, details=[*_obstacles(error), *_lines(remarks)], obstacle=obstacle)
+        entry = replace(entry, obstacle=f"stack/{name}: {plain(str(error))}")
+        is_first_step = found.due.keys() == {name} and server.options.deploys_first
+        is_certain = is_due and is_certain_refusal(error, stack, is_first_step=is_first_step)
+        if not (is_certain or isinstance(error, RefusedImageError)):
+            return replace(entry, details=[*_obstacles(error), *_lines(remarks)])
+        details = [INDENT + remark_line(Remark(line, Severity.BLOCKED)) for line in str(error).splitlines()]
+        return replace(entry, action=_BLOCKED, is_ordinary=False, details=details, is_blocked=True, refusal=str(error))
     if plan.is_blocked:
         action = _BLOCKED if is_due else "blocked if an image changes"
         if is_due and stack.stack.builds and server.options.builds_again:
             action += " unless a new build removes the cause"
         is_certain = is_due or any(map(server.options.is_outdated, expected))
         entry = replace(entry, action=action, is_ordinary=False, is_blocked=is_certain)
+        if is_due and (server.options.no_build or not stack.stack.builds):
+            entry = replace(entry, refusal=_block_text(stack, plan))
         plan = replace(plan, remarks=_without_notes(plan.remarks))
         remarks = _without_notes(remarks)
     if not plan.sets_ports:
@@ -241,6 +245,12 @@ def _planned(
         remarks = [remark for remark in remarks if remark not in left_out_ports]
     untold = (line for line in _lines(remarks) if line not in plan.lines())
     return replace(entry, effects=plan, details=[*_limits(stack, plan, server.options), *untold])
+
+
+def _block_text(stack: FolderStack, plan: DeployEffects) -> str:
+    """The words in which the server would refuse the deploy of a blocked plan."""
+    blocks = (remark for remark in plan.remarks if remark.severity is Severity.BLOCKED)
+    return "\n".join(plain(f"{stack.file}: the deploy is blocked, because {block.full_text}") for block in blocks)
 
 
 def _action(found: Comparison, name: str, *, has_new_source: bool) -> str:
@@ -331,7 +341,7 @@ def _limits(stack: FolderStack, plan: DeployEffects, options: StackOptions) -> l
 
 def _obstacles(error: CommandError) -> list[str]:
     """The lines for a plan that the server has refused."""
-    heading = "The deploy would fail now. skep tries it after the steps above, without asking again:"
+    heading = "The deploy would fail now. skep tries it after its other work, without asking again:"
     return [INDENT + heading, *(INDENT * 2 + plain(line) for line in str(error).splitlines())]
 
 

@@ -286,6 +286,17 @@ def _refuses_images(error: CommandError, stack: FolderStack) -> bool:
     return bool(paths) and paths <= images
 
 
+def is_certain_refusal(error: CommandError, stack: FolderStack, *, is_first_step: bool) -> bool:
+    """Whether the server will refuse the stack's deploy as it has refused its plan.
+
+    If the deploy is the command's first step, any fault stays, unless a build or a registry may yet supply its image.
+    """
+    refusal = error.__cause__
+    faults = refusal.body["faults"] if isinstance(refusal, ServerRefusalError) and refusal.faults else []
+    own = (fault for fault in faults if fault["file"] == stack.file)
+    return any(fault["lasting"] or (is_first_step and not fault["path"].endswith(".image")) for fault in own)
+
+
 def _delivery(view: responses.DeliveryView) -> DeliveryView:
     return DeliveryView(
         view["stack"],
@@ -295,6 +306,7 @@ def _delivery(view: responses.DeliveryView) -> DeliveryView:
         view["restored"],
         hosts=tuple(view["hosts"]),
         lacks_backups=view["lacksBackups"],
+        scaled=tuple(view.get("scaled", ())),
         rolled_back=view["rolledBack"],
         abandoned_jobs=tuple(view["abandonedJobs"]),
     )
