@@ -3,6 +3,7 @@
 import shlex
 
 from skep.installation.hosts import scripts
+from skep.system.kept_logs.programs import program_text
 from skep.system.ssh import freezer, host_control
 from tests.shell.findings import Accepted
 
@@ -67,6 +68,7 @@ FINDINGS = {
         Accepted("maintenance", "SC2016", shlex.quote(host_control._APT_WRAPPER)),
         Accepted("maintenance", "SC2016", shlex.quote(host_control._RUNNER)),
     ],
+    "The quoted text is a Python program.": [Accepted("install", "SC2016", shlex.quote(program_text("keeper")))],
     "`eval` expands it later.": [Accepted("instance-docker", "SC2016", "ready='[")],
     "The backticks belong to a sentence, or to the names of MariaDB and MySQL.": [
         Accepted("install", "SC2016", "'# Written by `skep install`"),
@@ -155,6 +157,7 @@ STRINGS = {
     ],
     "Settings of a program": [
         "installation/hosts/firewall.py:_UNIT_TEXT",
+        "installation/hosts/log_keeper.py:_UNIT_TEXT",
         "installation/hosts/server_access.py:_host_block",
         "installation/projects/journal.py:__init__",
         "installation/proxy_stack.py:_STACK",

@@ -43,7 +43,7 @@ from skep.plugins.ssh import scripts as instance_ssh
 from skep.plugins.vagrant import process as vagrant
 from skep.source import git_program
 from skep.specs.endpoints import SshTarget
-from skep.system.ssh import connections, host_control
+from skep.system.ssh import connections, host_control, kept_logs
 from skep.system.ssh.freezer import SshFreezer
 from tests.shell.findings import Script
 
@@ -80,6 +80,7 @@ def _constants() -> list[Script]:
         Script("instance-ssh", instance_ssh.EXAMINE),
         Script("instance-ssh", instance_ssh.install_script(Install.DISTRIBUTION)),
         Script("instance-ssh", instance_ssh.install_script(Install.DOCKER)),
+        Script("kept-logs", kept_logs._SCRIPT),
         Script("restic", restic_requests.SCRIPT),
         Script("batch", restic_batches.BATCH_SCRIPT),
         Script("sets", app_requests.CHORE_SCRIPT),
@@ -214,6 +215,7 @@ async def _installation(folder: Path) -> list[Script]:
         host.install_git(),
         host.install_python(),
         host.keep_firewall(table),  # has the script of `try_firewall`
+        host.keep_logs(1),
         host.lock(WORDS).__aenter__(),
         host.login_rules(WORDS),
         host.make_key(),

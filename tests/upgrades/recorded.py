@@ -109,10 +109,6 @@ class Recorded:
                 return _error(500, _OUTDATED) if is_same else _error(400, "only updates to Labels are allowed")
             case "POST", ["containers", "create"] if request.query.get("name", "").endswith(_READER):
                 return web.json_response({"Id": request.query["name"]})
-            case "POST", ["containers", "create"] if request.query.get("name") == search.CONTAINER:
-                return _error(404, "no such image")  # the search for data changes nothing, and goes on with the next
-            case "GET", ["containers", _, "changes"]:
-                return web.json_response([])
             case "GET", ["containers", name, "archive"] if name.endswith(_READER):
                 file = name.removesuffix(_READER) + request.query["path"].removeprefix("/volume")
                 return (
@@ -120,7 +116,7 @@ class Recorded:
                 )
             case "DELETE", ["containers", name] if name.endswith(_READER):
                 return web.Response(status=204)
-        return None
+        return _search_for_data(request, path)
 
     async def _change(self, request: web.BaseRequest, path: str) -> web.Response:
         if path.startswith("configs/"):
@@ -141,6 +137,16 @@ class Recorded:
         else:
             return _error(500, _OUTDATED)
         return web.json_response({"ID": config["ID"]})
+
+
+def _search_for_data(request: web.BaseRequest, path: str) -> web.Response | None:
+    """The search for data outside volumes changes nothing. Its job cannot run here, so it asks for the changes."""
+    match request.method, path.split("/"):
+        case "POST", ["containers", "create"] if request.query.get("name") == search.CONTAINER:
+            return _error(404, "no such image")
+        case "GET", ["containers", _, "changes"]:
+            return web.json_response([])
+    return None
 
 
 def _error(status: int, message: str) -> web.Response:

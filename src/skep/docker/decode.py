@@ -267,6 +267,7 @@ class _ImageSettings(Struct, rename="pascal"):
     healthcheck: _ImageCheck | None = None
     env: list[str] | None = None
     volumes: dict[str, Any] | None = None
+    user: str | None = None
 
 
 class _RootFs(Struct, rename="pascal"):
@@ -328,9 +329,8 @@ def read_image(answer: ImageDetails) -> Image:
     layers = tuple(answer.root_fs.layers or ()) if answer.root_fs else ()
     test = (config.healthcheck or _ImageCheck()).test or ["NONE"]
     has_check = test[0].startswith("CMD")
-    if is_containerd:
-        return Image(answer.id, (), digests, volumes, layers, variables, has_check)
-    return Image(answer.id, digests, (), volumes, layers, variables, has_check)
+    confirmed, unconfirmed = ((), digests) if is_containerd else (digests, ())
+    return Image(answer.id, confirmed, unconfirmed, volumes, layers, variables, has_check, config.user or "")
 
 
 class ImageAnswer(Struct, rename="pascal"):

@@ -297,6 +297,7 @@ class Image:
     layers: tuple[str, ...] = field(default=(), compare=False)
     variables: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     has_health_check: bool = field(default=False, compare=False)
+    user: str = field(default="", compare=False)
 
     @property
     def is_built(self) -> bool:

@@ -102,9 +102,7 @@ def install(
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version, "--images": images})
     _exclude_restore(allowed, {"--pull": pull, "--new-defaults": allowed.new_defaults})
     allowed = _take_new_defaults(folder, allowed)
-    settings, exchange = _read(
-        Secrets.unlock(folder), allowed, builds=build, checks_commits=confirmed and not any_commit
-    )
+    settings, exchange = _read(folder, allowed, builds=build, checks_commits=confirmed and not any_commit)
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
     options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
     options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build, has_source=bool(settings.source))
@@ -304,13 +302,13 @@ def _result(name: str, handover: Handover, builds: Mapping[str, Freshness], *, h
 
 
 def _read(
-    secrets: Secrets, allowed: Consent, *, builds: bool, checks_commits: bool
+    folder: Folder, allowed: Consent, *, builds: bool, checks_commits: bool
 ) -> tuple[FolderSettings, RecordExchange]:
     """Read the settings and the stacks, and check the hosts. Raises InvalidError with the faults of all files.
 
     Only a first install makes the server's checks too. Later, a refused stack must hold back no repair or rebuild.
     """
-    folder = secrets.folder
+    secrets = Secrets.unlock(folder)
     faults: list[Fault] = []
     settings = None
     with _collecting(faults):

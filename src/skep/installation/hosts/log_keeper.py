@@ -28,12 +28,14 @@ RestartSec=2
 WantedBy=multi-user.target"""
 """In a shutdown, it stops after Docker. Neither needs the other, so a start or stop of it restarts no container."""
 
-_ROOTS = rf"""
+_KEPT_ROOT = rf"""
 kept_root() {{ sed -n 's/.*"root": "\([^"]*\)".*/\1/p' {SETTINGS_FILE} 2>/dev/null; }}
-docker_root() {{ ! has_docker || timeout 30 docker info --format '{{{{.DockerRootDir}}}}' 2>/dev/null | grep ^/; }}
+"""
+_DOCKER_ROOT = """
+docker_root() { ! has_docker || timeout 30 docker info --format '{{.DockerRootDir}}' 2>/dev/null | grep ^/; }
 """
 
-EXAMINE = rf"""{_ROOTS}
+EXAMINE = rf"""{_DOCKER_ROOT}
 if [ -e {SETTINGS_FILE} ] || [ -e {_UNIT_FILE} ] || [ -e {KEEPER_FILE} ]; then
     tell keeper_state systemctl show {_UNIT} --property ActiveState,UnitFileState
     tell keeper_settings cat {SETTINGS_FILE}
@@ -44,7 +46,7 @@ fi
 """
 """Continues `scripts.EXAMINE`."""
 
-INSTALL = rf"""{_ROOTS}
+INSTALL = rf"""{_DOCKER_ROOT}{_KEPT_ROOT}
 root=$(docker_root || true)
 [ -n "$root" ] || root=$(kept_root || true)
 [ -n "$root" ] || root=$(sed -n 's/.*"data-root" *: *"\([^"]*\)".*/\1/p' /etc/docker/daemon.json 2>/dev/null || true)
@@ -66,7 +68,7 @@ fail "it has not begun within 30 s: $(journalctl --quiet --no-pager --output cat
 """
 """Installs `$program` for `$days`, and waits for its first scan. Before Docker is installed, it has nothing to scan."""
 
-REMOVE = rf"""{_ROOTS}
+REMOVE = rf"""{_KEPT_ROOT}
 if [ -e {_UNIT_FILE} ]; then
     systemctl --quiet disable --now {_UNIT}
     systemctl reset-failed {_UNIT} 2>/dev/null || true
