@@ -287,7 +287,7 @@ class Image:
 
     `unconfirmed` are the digests of the containerd image store, which also gives one to built and loaded images.
     `volumes` are the paths of its `VOLUME` instructions. `layers` hash its files, and are the same in both stores.
-    `variables` are those of its `ENV` instructions, and may hold a password.
+    `variables` are those of its `ENV` instructions, and may hold a password. `user` is that of its `USER`.
     """
 
     id: str
