@@ -182,7 +182,7 @@ def test_a_refusal_advises_only_an_image_that_the_service_lacks(writer: str, is_
     assert ("give shop_db the image" in refusal, "--any-version" in refusal) == (is_advised, True)
 
 
-@pytest.mark.parametrize(("unsaved", "is_warned"), [("warn", True), ("block", False)])
+@pytest.mark.parametrize(("unsaved", "is_warned"), [("ignore", True), ("block", False)])
 def test_a_policy_without_a_volume_warns_unless_skep_guards_the_stack(unsaved: str, is_warned: bool) -> None:
     text = f"x-skep: {{backup: offsite, unsaved: {unsaved}}}\nservices: {{web: {{image: app}}}}"
     told = notes(StackSpec("st", read(text).contents))
