@@ -144,6 +144,7 @@ class Fill:
     labels: those with which Swarm would create the volume.
     chosen: the ID of the container whose database it takes, if a user has had to choose.
     source_ids: the containers that had files when it stopped its services. It waits until it can read them all.
+    unread_ids: the containers that its plan could not read, and has named. It waits for any other that it cannot read.
     node_ids: the nodes on which it has begun to write.
     error: why it cannot go on.
     is_cancelled: a user has given it up. An unfinished copy is removed.
@@ -155,6 +156,7 @@ class Fill:
     chosen: str = ""
     state: FillState = FillState.DUE
     source_ids: tuple[str, ...] = ()
+    unread_ids: tuple[str, ...] = ()
     node_ids: tuple[str, ...] = ()
     error: str = ""
     is_cancelled: bool = False

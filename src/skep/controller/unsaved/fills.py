@@ -257,7 +257,7 @@ class Fills:
         if keep:
             await keep(survey.sources)
         present = {source.container.id for source in survey.sources}
-        for id in sorted({*fill.source_ids} - present):
+        for id in sorted({*fill.source_ids}.difference(present) | survey.unread.keys() - fill.unread_ids):
             why = survey.unread.get(id, "it is gone")
             raise NotReadyError(
                 f"cannot read container {id[:12]}: {why}. To go on without it, choose another with `--fill`"

@@ -167,7 +167,8 @@ class UnsavedGuard:
                 Risk(RiskKind.FILL_INCOMPLETE, f"volume {volume} gets no files of container {ids}: {why}")
             )
         if missing := [why for id, why in survey.unread.items() if id in needed and not fill.chosen]:
-            return f"skep cannot fill volume {volume}: {missing[0]}"
+            ways = [f". To go on without those files, pass `--fill {volume}={one.id}`" for one in survey.sources[:1]]
+            return "".join((f"skep cannot fill volume {volume}: {missing[0]}", *ways))
         if fault := fills.choice_fault(fill, survey.sources, self.clock.wall_s()):
             plans.risks.append(Risk(RiskKind.FILL_UNDECIDED, fault))
         elif survey.sources:
@@ -175,7 +176,7 @@ class UnsavedGuard:
             plans.risks.append(fills.fill_note(fill, survey.sources))
         elif not fill.is_open:
             return ""
-        plans.fills.append(fill)
+        plans.fills.append(replace(fill, unread_ids=tuple(survey.unread)))
         return ""
 
 

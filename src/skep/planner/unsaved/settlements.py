@@ -50,6 +50,7 @@ def _settled_fill(stored: Fill, planned: Fill | None, settlement: Settlement) ->
     mounts = tuple(mount for mount in stored.mounts if mount.service not in leaving)
     if not mounts or (planned and planned.is_cancelled and not stored.has_files):
         return replace(stored, is_cancelled=True, error="") if stored.is_open or stored.is_cancelled else None
-    if planned and not stored.has_files and planned.chosen != stored.chosen:
-        stored = replace(stored, chosen=planned.chosen, source_ids=(), error="")
+    if planned and not stored.has_files:
+        awaited = stored.source_ids if planned.source_ids else ()  # a choice lets it go on with those that are left
+        stored = replace(stored, chosen=planned.chosen, source_ids=awaited, unread_ids=planned.unread_ids, error="")
     return replace(stored, mounts=mounts)

@@ -1,0 +1,52 @@
+"""A fill keeps the files, whatever fails or is commanded meanwhile."""
+
+import pytest
+
+from skep.model.errors import InvalidError
+from skep.model.unsaved import FillState
+from tests.sim.data.notes import Notes, with_notes
+
+
+@with_notes
+async def test_a_fill_waits_for_a_container_that_has_become_unreadable(notes: Notes) -> None:
+    notes.write(a="1")
+    notes.mount()
+    first = notes.container
+    await notes.send()
+    notes.files.broken.add(first.host.name)
+    assert f"cannot read container {first.id[:12]}" in (await notes.problems(20))["WaitingForVolume"]
+    assert notes.container is first
+    notes.files.broken.clear()
+    await notes.project.settle()
+    assert notes.seen() == {"/app/media/a": "1"}
+
+
+@with_notes
+async def test_a_choice_lets_a_fill_go_on_without_a_container_that_is_gone(notes: Notes) -> None:
+    notes.write(a="1")
+    crashed = await notes.crash(90)
+    notes.write(b="2")
+    notes.mount()
+    newest = notes.container.id
+    await notes.send(fill=newest)
+    await notes.reach(FillState.STOPPING)
+    notes.files.containers[crashed].is_removed = True
+    assert "it is gone" in (await notes.problems())["WaitingForVolume"]
+    await notes.deploy(fill=newest)
+    assert notes.seen() == {"/app/media/b": "2"}
+
+
+@with_notes
+async def test_a_choice_lets_a_fill_go_on_without_a_node_that_it_cannot_read(notes: Notes) -> None:
+    notes.web["deploy"] = {"replicas": 2}
+    await notes.deploy()
+    first, second = notes.files.running("shop_web")
+    notes.files.write(first, "/app/media/a", "1")
+    notes.files.write(second, "/app/media/b", "2")
+    notes.files.broken.add(second.host.name)
+    notes.mount()
+    with pytest.raises(InvalidError, match=f"To go on without those files, pass `--fill shop_data={first.id[:12]}`"):
+        await notes.send()
+    assert f"gets no files of container {second.id[:12]}" in await notes.deploy(fill=first.id[:12])
+    assert [notes.files.seen_by(one) for one in notes.files.running("shop_web")] == [{"/app/media/a": "1"}] * 2
+    assert notes.kept() == [second.id]
