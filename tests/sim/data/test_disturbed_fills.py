@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.unsaved import FillState
-from tests.sim.data.notes import Notes, with_notes
+from tests.sim.data.notes import ANN, SHOP, Notes, with_notes
 
 
 @with_notes
@@ -50,3 +50,33 @@ async def test_a_choice_lets_a_fill_go_on_without_a_node_that_it_cannot_read(not
     assert f"gets no files of container {second.id[:12]}" in await notes.deploy(fill=first.id[:12])
     assert [notes.files.seen_by(one) for one in notes.files.running("shop_web")] == [{"/app/media/a": "1"}] * 2
     assert notes.kept() == [second.id]
+
+
+@with_notes
+async def test_a_fill_does_not_stop_the_service_once_its_deploy_has_failed(notes: Notes) -> None:
+    notes.write(a="1")
+    notes.mount()
+    first = notes.container
+    await notes.send()
+    notes.files.broken.add(first.host.name)
+    assert "DeployFailed" in await notes.problems()
+    notes.files.broken.clear()
+    await notes.sleep(120)
+    assert notes.files.running("shop_web") == [first]
+    await notes.project.core.commands.retry(SHOP, ANN)
+    await notes.project.settle()
+    assert notes.seen() == {"/app/media/a": "1"}
+
+
+@with_notes
+async def test_the_service_starts_once_a_failing_copy_has_succeeded(notes: Notes) -> None:
+    notes.write(a="1")
+    notes.mount()
+    host = notes.container.host
+    await notes.send()
+    await notes.reach(FillState.STOPPING)
+    notes.files.broken.add(host.name)
+    assert "WaitingForVolume" in await notes.problems(120)
+    notes.files.broken.clear()
+    await notes.sleep(120)
+    assert notes.seen() == {"/app/media/a": "1"}

@@ -27,6 +27,7 @@ class UnsavedFeature(Feature):
             keeper,
             core.node_facts,
             core.pins,
+            core.catalog,
             request_holds,
             core.event_log,
             world.wakeups.wake,

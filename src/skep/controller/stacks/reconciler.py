@@ -618,6 +618,8 @@ class StackReconciler:
             if not has_failed or service.restored_after or service.name in taken_over:
                 continue
             workload = owned[service.name]
+            if any(fill.is_open and workload.key.name in fill.services for fill in self._workloads.fills()):
+                continue  # its containers are about to stop
             record = await self._records.peek(workload.key)
             if serving := serving_spec(service, workload, record, self._workloads.tasks(workload.key)):
                 stack = document.key.name

@@ -14,6 +14,7 @@ from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.unsaved.keeper import Keeper
 from skep.controller.unsaved.sources import FillSources
@@ -34,6 +35,7 @@ from skep.planner.unsaved.engine_search import mounts_below
 from skep.planner.unsaved.fills import Source
 from skep.ports import Engine
 from skep.service_updates import send_update
+from skep.store.documents import spec_of
 
 STOP_POLL_S = 0.2
 MOUNT_POLL_S = 3.0
@@ -63,6 +65,7 @@ class Fills:
         keeper: Keeper,
         facts: NodeFacts,
         pins: Pins,
+        catalog: SpecCatalog,
         request_holds: RequestHolds,
         event_log: EventLog,
         wake: Callable[[Key], None],
@@ -75,6 +78,7 @@ class Fills:
         self._jobs = facts.jobs
         self._clock = facts.clock
         self._pins = pins
+        self._catalog = catalog
         self._request_holds = request_holds
         self._event_log = event_log
         self._wake = wake
@@ -165,8 +169,8 @@ class Fills:
     # --- Steps
 
     async def _begin(self, cluster: str, fill: Fill, specs: Sequence[WorkloadSpec]) -> float | None:
-        """Check all that can be checked while the services still run. A rollback may have withdrawn the mount."""
-        if not any(fills.is_mounted(fill, spec) for spec in specs):
+        """Check all that can be checked while the services still run."""
+        if not await self._is_awaited(fill, specs):
             return None
         async with self._jobs.manager(cluster) as manager:
             is_done = any(fill.volume in local_volumes(live.spec) for live in await _services(manager, fill))
@@ -178,6 +182,8 @@ class Fills:
         if node := await self._sources.used_on(cluster, fill.volume):
             raise NotReadyError(f"it has files on node {node.name} by now")
         await self._targets(cluster, fill, specs)
+        if not await self._is_awaited(fill, specs):  # the checks may have outlasted the deploy
+            return None
         ids = tuple(sorted({source.container.id for source in sources}))
         begun = replace(fill, state=FillState.STOPPING, source_ids=ids)
         await self._store(cluster, fill, begun)
@@ -247,6 +253,12 @@ class Fills:
         return 0.0
 
     # --- Their parts
+
+    async def _is_awaited(self, fill: Fill, specs: Sequence[WorkloadSpec]) -> bool:
+        """Whether a workload has the mount. A failed deploy takes that back, although the stack's file still has it."""
+        documents = [await self._catalog.get(spec.key) for spec in specs if fills.is_mounted(fill, spec)]
+        stored = (spec_of(document.spec) for document in documents if document and not document.fault)
+        return any(isinstance(spec, WorkloadSpec) and fills.is_mounted(fill, spec) for spec in stored)
 
     async def _survey(
         self, cluster: str, fill: Fill, keep: Callable[[Sequence[Source]], Awaitable[None]] | None = None
