@@ -2,7 +2,8 @@
 
 import pytest
 
-from skep.model.errors import InvalidError
+from skep.model.errors import InvalidError, RefusedError
+from skep.model.spec import Key
 from skep.model.unsaved import FillState
 from tests.sim.data.notes import ANN, SHOP, Notes, with_notes
 
@@ -80,3 +81,31 @@ async def test_the_service_starts_once_a_failing_copy_has_succeeded(notes: Notes
     notes.files.broken.clear()
     await notes.sleep(120)
     assert notes.seen() == {"/app/media/a": "1"}
+
+
+@pytest.mark.parametrize("command", ["stop", "scale", "remove", "prune"])
+def test_no_command_deletes_the_containers_that_a_fill_has_stopped(command: str) -> None:
+    @with_notes
+    async def test(notes: Notes) -> None:
+        notes.write(a="1")
+        notes.mount()
+        host = notes.container.host
+        await notes.send()
+        await notes.reach(FillState.STOPPING)
+        notes.files.broken.add(host.name)
+        await notes.sleep(5)
+        core = notes.project.core
+        notes.project.file["services"] = {"other": {"image": "web:1"}}
+        commands = {
+            "stop": lambda: core.lifecycle.carry_out("stop", SHOP, (), ANN),
+            "scale": lambda: core.commands.scale(Key.parse("workload/shop_web"), 0, ANN),
+            "remove": lambda: core.commands.delete(SHOP, ANN),
+            "prune": lambda: notes.send(prune=True),
+        }
+        with pytest.raises((RefusedError, InvalidError), match=r"moving into volume shop_data.*--accept-loss shop_web"):
+            await commands[command]()
+        notes.files.broken.clear()
+        await notes.project.settle()
+        assert notes.seen() == {"/app/media/a": "1"}
+
+    test()

@@ -13,7 +13,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.unsaved import NO_FILL, Fill, FillState, Find, FindState, Settlement, UnsavedRecord
 from skep.planner.explain.object_problems import listing
 from skep.planner.unsaved import fills
-from skep.planner.unsaved.reports import ending_risks, is_taken, release_risks, removal_risks
+from skep.planner.unsaved.reports import MountReport, ending_risks, is_taken, release_risks, removal_risks
 from skep.planner.unsaved.settlements import Verdict, settled
 from skep.ports import Clock
 
@@ -67,12 +67,13 @@ class UnsavedGuard:
         if not (cluster and services):
             return Verdict()
         report = await self.finds.for_request(cluster, services)
-        return Verdict.of(ending_risks(report, action), report, Settlement(cluster))
+        copies = fills.interruption_risks((await self.finds.records.of(cluster)).fills, services, action)
+        return Verdict.of([*ending_risks(report, action), *copies], report, Settlement(cluster))
 
     async def of_removal(self, cluster: str, services: Collection[str]) -> Verdict:
         report = await self.finds.for_request(cluster, services)
-        stored = [find for find in (await self.finds.records.of(cluster)).finds if find.service in services]
-        return Verdict.of(removal_risks(report, stored), report, Settlement(cluster, removed=frozenset(services)))
+        risks = _removal_risks(report, await self.finds.records.of(cluster), services)
+        return Verdict.of(risks, report, Settlement(cluster, removed=frozenset(services)))
 
     async def of_release(self, release: Release) -> Verdict:
         cluster = release.cluster
@@ -88,13 +89,12 @@ class UnsavedGuard:
         plans = await self._plan_fills(release, record, finds)
         at_risk = report.of(specs)
         at_risk = at_risk.of(await release.replaced()) if at_risk.services else at_risk
-        kept = [find for find in record.finds if find.service in release.removed]
         dropped = [*fills.dropped_fill_risks(record.fills, release.specs, is_rollback=release.is_rollback)]
         risks = [
             *plans.risks,
             *dropped,
             *release_risks(at_risk, specs, [fill for fill in plans.fills if not fill.is_cancelled], plans.obstacles),
-            *removal_risks(report.of(release.removed), kept),
+            *_removal_risks(report, record, release.removed),
         ]
         settlement = Settlement(cluster, tuple(release.specs), tuple(plans.fills), frozenset(release.removed))
         return Verdict.of(risks, report, settlement)
@@ -178,6 +178,11 @@ class UnsavedGuard:
             return ""
         plans.fills.append(replace(fill, unread_ids=tuple(survey.unread)))
         return ""
+
+
+def _removal_risks(report: MountReport, record: UnsavedRecord, services: Collection[str]) -> list[Risk]:
+    stored = [find for find in record.finds if find.service in services]
+    return [*removal_risks(report.of(services), stored), *fills.interruption_risks(record.fills, services, "removing")]
 
 
 def _is_copied(find: Find, fill: Fill) -> bool:

@@ -25,6 +25,7 @@ from skep.planner.render.anonymous_volumes import clean_path, is_named_by_docker
 from skep.planner.render.constraints import is_open
 from skep.planner.unsaved.data_folders import CONTROL_FILES, SQLITE_ENDINGS, server_folder, takes
 from skep.planner.unsaved.engine_search import databases_in, is_written
+from skep.planner.unsaved.keeping import is_copying
 from skep.planner.unsaved.reports import is_taken
 from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.live_containers import is_guarded, is_kept
@@ -276,6 +277,14 @@ def dropped_fill_risks(fills: Sequence[Fill], specs: Sequence[WorkloadSpec], *, 
             mount = next(mount for mount in fill.mounts if mount.service == spec.name)
             state = "is in" if fill.has_files else "skep is moving into"
             yield _dropped(spec.name, f"its data, which {state} volume {fill.volume}", mount.target)
+
+
+def interruption_risks(fills: Sequence[Fill], services: Collection[str], action: str) -> Iterator[Risk]:
+    """The risks of ending services that a fill has stopped. No search sees their containers any more."""
+    for fill in filter(is_copying, fills):
+        for name in sorted(fill.services.intersection(services)):
+            text = f"{action} {name} may delete the files that skep is moving into volume {fill.volume}"
+            yield Risk(RiskKind.FILES_LOST, text, names=(name,), remedy="Wait until the copy has ended")
 
 
 def dropped_database_risks(deployed: Sequence[WorkloadSpec], restored: Sequence[WorkloadSpec]) -> Iterator[Risk]:
