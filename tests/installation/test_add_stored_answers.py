@@ -27,8 +27,7 @@ def site(tmp_path, monkeypatch):
 def test_the_advised_update_adds_the_volume(site, files, flags):
     [command] = re.findall(r"`skep (add shop --update .*)`", site.added(files, *flags))
     result = run_skep(*shlex.split(command.replace("PATH", "/app/media")))
-    assert result.code == 0, result.err
-    assert result.err.count("does not get the files") == 1
+    assert (result.code, result.err) == (0, "")
     assert "/app/media" in site.volumes()
 
 

@@ -341,11 +341,10 @@ def test_a_renamed_service_keeps_its_volume_too(secrets: Secrets) -> None:
     assert "its data in shop_a" in update({"compose.yaml": text}).err
 
 
-def test_a_dropped_volume_a_new_one_and_a_new_port_are_named(secrets: Secrets) -> None:
+def test_a_dropped_volume_and_a_new_port_are_named(secrets: Secrets) -> None:
     added(secrets, web("expose: [80], volumes: [./a:/a]"), *DOMAIN)
     result = update(web("expose: [8080], volumes: [./b:/b]"))
     assert "no longer has the volume shop_path.a" in result.err
-    assert "the new volume shop_path.b does not get" in result.err
     assert "leads to port 80 of web, but the project names 8080" in result.err
 
 

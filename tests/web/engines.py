@@ -60,8 +60,11 @@ class ConsoleEngine(AloneEngine):
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:
         """A full listing also has the containers of tasks."""
         listed = await super().containers(labels)
-        ids = () if labels else self._engines.world.probes.anonymous_mounts(await self._reach())
-        return [*listed, *(Container(id, id, "", "running", {}, 0.0) for id in ids)]
+        host = await self._reach()
+        tasks = self._engines.world.probes.files.containers.values()
+        ids = {task.id for task in tasks if task.host is host and task.exists and not labels}
+        ids -= {container.id for container in listed}
+        return [*listed, *(Container(id, id, "", "running", {}, 0.0) for id in sorted(ids))]
 
     async def container_use(self, container: str) -> Compute:
         return self._engines.uses.get(container, CONTAINER_USE)
