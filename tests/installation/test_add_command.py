@@ -128,13 +128,12 @@ def test_the_result_names_what_needs_a_look() -> None:
 def test_the_result_warns_of_a_proxy_and_of_missing_files() -> None:
     text = """
     services:
-      web: {image: app, expose: [81], volumes: [./src:/src], labels: [traefik.http.routers.a.middlewares=login]}
+      web: {image: app, expose: [81], volumes: [./src:/src]}
       proxy: {image: traefik, ports: ["443:443"]}
       tool: {image: tool, profiles: [tools], volumes: [./conf:/conf]}
     """
     warnings = add({"compose.yaml": text}, "--mount", "src=code", *DOMAIN).err
     assert "web no longer mounts src" in warnings
-    assert "skips the middlewares of web" in warnings
     assert "proxy publishes a port" in warnings
     assert "domain: NAME/media" in warnings
     assert "before you enable tool" in warnings

@@ -637,6 +637,13 @@ COMMANDS = (
                 many=True,
                 help="Turn off the HEALTHCHECK that a worker inherits from its Dockerfile, or `keep` it.",
             ),
+            option(
+                "middleware",
+                "--middleware",
+                metavar="NAME=keep",
+                many=True,
+                help="Keep a middleware of the project's Traefik that skep cannot copy, or `drop` it.",
+            ),
             FULL_REPORT,
         ],
         client=False,

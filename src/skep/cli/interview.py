@@ -3,7 +3,7 @@
 import os
 import posixpath
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from shutil import get_terminal_size
@@ -15,12 +15,14 @@ from skep.cli.question import can_ask
 from skep.cli.wrapping import broken, display_width, fitted
 from skep.installation.projects.questions import (
     CHECK_CHOICES,
+    FORMS,
     NO_DATA,
     Answers,
     Flag,
     MountKind,
     Question,
     container_folder,
+    has_form,
 )
 from skep.model.errors import Fault, InvalidError
 from skep.model.user_text import printable
@@ -50,6 +52,7 @@ def flag_answers(
     data: Sequence[str],
     release: str | None,
     checks: Sequence[str],
+    replies: Mapping[str, Sequence[str]],
 ) -> Answers:
     """The answers that the flags give about the project in `directory`. Raises CommandError."""
     if port is not None and not 1 <= port <= PORT_MAX:
@@ -67,7 +70,19 @@ def flag_answers(
         has_no_data=NO_DATA in data,
         release=release or "",
         checks=_kept_checks(checks),
+        replies={flag: _replies(flag, replies[flag.key]) for flag in FORMS},
     )
+
+
+def _replies(flag: Flag, words: Sequence[str]) -> dict[str, str]:
+    replies: dict[str, str] = {}
+    for word in words:
+        subject, _, reply = word.rpartition("=")
+        if not has_form(flag, subject, reply):
+            raise CommandError(f"{flag} takes {FORMS[flag][1]}, not {printable(word)}")
+        if replies.setdefault(subject, reply) != reply:
+            raise CommandError(f"{flag} has two answers for {printable(subject) or 'one question'}")
+    return replies
 
 
 def _located(file: str, directory: str) -> str:

@@ -35,6 +35,7 @@ def add(
     checks: tuple[str, ...],
     update: bool,
     verbose: bool,
+    **replies: tuple[str, ...],
 ) -> None:
     """Make a stack of a project's Compose file or Dockerfile.
 
@@ -60,6 +61,7 @@ def add(
         data=data,
         release=release,
         checks=checks,
+        replies=replies,
     )
     is_short = is_brief(verbose=verbose)
     if update or directory is None:

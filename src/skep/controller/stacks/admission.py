@@ -21,6 +21,7 @@ from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
+from skep.model.traefik_labels import guards_in
 from skep.planner.backups.host_folders import folder_faults
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
@@ -35,6 +36,8 @@ from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 
 SIZE_LIMIT_KIB = {"config": 1000, "secret": 500}
+
+_CONTAINER_LABELS = ("TaskTemplate", "ContainerSpec", "Labels")
 
 _DATA_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?")
 
@@ -70,6 +73,27 @@ def host_folder_faults(survey: StackSurvey) -> Iterator[Fault]:
     stored = workloads_of(stack_of(before.spec), "") if before and not before.fault else ()
     earlier = [*stored, *survey.deployed(), *survey.unmanaged()]
     yield from _lasting(folder_faults(survey.workloads, earlier, has_paths=survey.site.is_installed))
+
+
+def skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Refuse a domain that skips a login in the labels of its containers. No rebuild or rollback calls this."""
+    services = survey.spec.contents.services
+    labels = {
+        service.name: {name: str(value) for name, value in object_at(service.body, *_CONTAINER_LABELS).items()}
+        for service in services
+    }
+    known = {name: value for own in labels.values() for name, value in own.items()}
+    for service in (service for service in services if service.options.domains):
+        if guards := [
+            name for name in guards_in(labels[service.name], known) if name not in service.options.middlewares
+        ]:
+            yield Fault(
+                f"guests would pass {', '.join(guards)}, because the proxy reads no labels of containers. In a stack "
+                f"from `skep add`, run `skep add {survey.spec.name} --update`. Otherwise define each middleware in "
+                "deploy.labels, and list it in x-skep.middlewares. To serve without it, remove its router's labels",
+                f"services.{service.name}.labels",
+                lasting=True,
+            )
 
 
 def _lasting(faults: Iterable[Fault]) -> Iterator[Fault]:

@@ -12,6 +12,7 @@ from skep.installation.projects.data import data_questions, data_warnings, settl
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
 from skep.installation.projects.inherited_checks import check_questions, check_warnings, take_checks
+from skep.installation.projects.middlewares import middleware_questions, take_middlewares
 from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
 from skep.installation.projects.project import (
     LONE_SERVICE,
@@ -65,12 +66,15 @@ def decide(
     project = read_project(files, chosen, stack, defaults)
     if not project.services:
         raise RefusedError(f"the project has no active service. For profiles, set COMPOSE_PROFILES in its {ENV_FILE}")
-    given = replace(answers, files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
+    given = replace(answers.over(earlier), files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
     listeners = find_listeners(project)
     route = choose_route(listeners, given) if given.domain else None
     questions = _questions(project, given, stored)
     if isinstance(route, Question):
         return [*questions, route, *port_questions(listeners, route, given)]
+    if route:
+        given = replace(given, routes={route.service: route.port})
+    questions += middleware_questions(project, given)
     if stored is None:
         questions += (*release_questions(project, given), *check_questions(project, given, route))
     if any(given.is_interactive or not question.is_optional for question in questions):
@@ -152,6 +156,7 @@ def take_decisions(draft: Draft, decisions: Decisions) -> None:
     draft.warnings += decisions.warnings
     take_mounts(draft, decisions.answers)
     take_web_ports(draft, decisions.answers)
+    take_middlewares(draft, decisions.answers)
     if not draft.previous.exists:
         take_release(draft, decisions.answers)
         take_checks(draft, decisions.answers)

@@ -93,8 +93,6 @@ def _proxy_warnings(project: Project, route: Route, answers: Answers) -> Iterato
             yield f"{name} publishes a port of the installation's proxy, which stays closed. {advice}. {LOST_ROUTES}"
     if any(listener.ends_https and listener.service == route.service for listener in find_listeners(project)):
         yield f"{route.service} {LOOP_RISK}. Let it serve plain HTTP on port {route.port}"
-    if any(label.lower().endswith(".middlewares") for label in project.services.section(route.service, "labels")):
-        yield f"the domain skips the middlewares of {route.service}, such as a login: set x-skep.middlewares"
 
 
 def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[str]:

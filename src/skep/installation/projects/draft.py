@@ -20,12 +20,16 @@ from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, SUFFIX
 from skep.specs.compose.folder import FILE_NAMES
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.yaml_tree import OVERRIDE
+from skep.specs.compose.yaml_tree import RESET as RESET_TAG
 
 STACK_FILE = FILE_NAMES[0]
 COPIES_FOLDER = "project"
 """Holds the copies if one of them has the name of a stack's file."""
 PASSWORDS_ORIGIN = "the passwords of the copies"
 """The origin of the stack's variables, if the project has no `.env`."""
+
+RESET = object()
+"""A value that removes its key from the project's."""
 
 _SETTINGS = {"compose": True}
 """The `x-skep` of every new stack."""
@@ -233,6 +237,9 @@ def _yaml_text(document: Mapping[str, object]) -> str:
 
 class _Representer(RoundTripRepresenter):
     def represent_data(self, data: Any) -> Any:
+        if data is RESET:
+            self.alias_key = None
+            return self.represent_scalar(RESET_TAG, "null")
         return self._tagged(data) if isinstance(data, Override) else super().represent_data(data)
 
     def _tagged(self, data: Override) -> Node:

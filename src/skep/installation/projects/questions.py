@@ -1,6 +1,7 @@
 """The questions of `skep add`, and the flags that answer them."""
 
 import posixpath
+import re
 import shlex
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -23,6 +24,10 @@ CHECK_CHOICES = ("off", "keep")
 """The answers about an inherited health check."""
 
 
+KEEP = "keep"
+DROP = "drop"
+
+
 class MountKind(StrEnum):
     """The content of a mounted folder."""
 
@@ -41,6 +46,18 @@ class Flag(StrEnum):
     DATA = "--data"
     RELEASE = "--release"
     CHECK = "--healthcheck"
+    MIDDLEWARE = "--middleware"
+
+    @property
+    def key(self) -> str:
+        """Its name among the stored answers, and among the command's arguments."""
+        return self.lstrip("-")
+
+
+FORMS = {
+    Flag.MIDDLEWARE: (r".+=(?:keep|drop)", "NAME=keep or NAME=drop"),
+}
+"""The flags that take `SUBJECT=REPLY`, each with the pattern of its values, and that pattern in words."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +88,7 @@ class Question:
             case Flag.MOUNT:
                 path = f"./{self.subject}" if self.subject.startswith("-") else self.subject
                 return f"{self.flag} {shlex.quote(path)}={'|'.join(self.choices)}"
-            case Flag.CHECK:
+            case flag if flag is Flag.CHECK or flag in FORMS:
                 return f"{self.flag} {shlex.quote(self.subject)}={'|'.join(self.choices)}"
             case Flag.DATA:
                 folder = shlex.quote(f"{self.subject}:{self.choices[0] if self.choices else 'PATH'}")
@@ -105,6 +122,8 @@ class Answers:
     has_no_data: `none` is the answer for each service that is not in `data`.
     release: the service that runs the project's release command, or NO_RELEASE. Only a first `add` takes it.
     checks: by service, whether it keeps its Dockerfile's health check. Only a first `add` takes these.
+    replies: for each flag of `FORMS`, the replies by their subjects.
+    routes: the container's port of each service with a domain. An update takes them from the user's file.
     is_interactive: a user is there to answer the optional questions too.
     own_mounts: by service, the targets of the mounts that the user has written into an existing stack.
     own_builds: the services whose `build` the user has changed there.
@@ -126,6 +145,8 @@ class Answers:
     has_no_data: bool = False
     release: str = ""
     checks: Mapping[str, bool] = field(default_factory=dict)
+    replies: Mapping[Flag, Mapping[str, str]] = field(default_factory=dict, repr=False)
+    routes: Mapping[str, int] = field(default_factory=dict)
     is_interactive: bool = False
     own_mounts: Mapping[str, Collection[str]] = field(default_factory=dict)
     own_builds: Collection[str] = ()
@@ -133,6 +154,18 @@ class Answers:
     dotenv_mounts: tuple[str, ...] = ()
     volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     behind_proxy: tuple[str, ...] = ()
+
+    def of(self, flag: Flag) -> Mapping[str, str]:
+        """The replies of one flag, by their subjects."""
+        return self.replies.get(flag, {})
+
+    def with_replies(self, flag: Flag, replies: Mapping[str, str]) -> "Answers":
+        """Add replies, which replace those about the same subjects."""
+        return replace(self, replies={**self.replies, flag: {**self.of(flag), **replies}})
+
+    def over(self, stored: "Answers") -> "Answers":
+        """Add the stored replies about other subjects."""
+        return replace(self, replies={flag: {**stored.of(flag), **self.of(flag)} for flag in FORMS})
 
     def encode(self) -> dict[str, object]:
         """The decisions that an update needs, as JSON values. The route is in the user's own file."""
@@ -144,6 +177,7 @@ class Answers:
             "dotenv_mounts": sorted(self.dotenv_mounts),
             "volumes": {service: dict(sorted(added.items())) for service, added in sorted(self.volumes.items())},
             "behind_proxy": sorted(self.behind_proxy),
+            **{flag.key: dict(sorted(self.of(flag).items())) for flag in FORMS},
         }
         return {key: value for key, value in values.items() if value}
 
@@ -159,6 +193,7 @@ class Answers:
             dotenv_mounts=_texts(stored.get("dotenv_mounts", [])),
             volumes=_mapping(stored.get("volumes", {}), lambda added: _mapping(added, _text)),
             behind_proxy=_texts(stored.get("behind_proxy", [])),
+            replies={flag: _stored_replies(flag, stored.get(flag.key, {})) for flag in FORMS},
         )
 
     def with_reply(self, question: Question, reply: str) -> "Answers":
@@ -171,6 +206,11 @@ class Answers:
             return replace(self, port=int(reply))
         if reply not in question.choices:
             raise ValueError(f"{reply} is none of the choices{did_you_mean(reply, question.choices)}")
+        return self._with_choice(question, reply)
+
+    def _with_choice(self, question: Question, reply: str) -> "Answers":
+        if question.flag in FORMS:
+            return self.with_replies(question.flag, {question.subject: reply})
         if question.flag is Flag.RELEASE:
             return replace(self, release=reply)
         if question.flag is Flag.CHECK:
@@ -201,6 +241,18 @@ def container_folder(written: str) -> str:
     if folder == "/":
         raise ValueError("a volume at / would hide the whole image: name the folder that has the data")
     return folder
+
+
+def has_form(flag: Flag, subject: str, reply: str) -> bool:
+    """Whether a flag of `FORMS` takes this reply."""
+    return bool(re.fullmatch(FORMS[flag][0], f"{subject}={reply}", re.DOTALL))
+
+
+def _stored_replies(flag: Flag, value: object) -> dict[str, str]:
+    replies = _mapping(value, _text)
+    if not all(has_form(flag, subject, reply) for subject, reply in replies.items()):
+        raise ValueError(f"a reply does not suit {flag}")
+    return replies
 
 
 def _text(value: object) -> str:

@@ -55,8 +55,7 @@ class Update:
 def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Update | list[Question]:
     """The update, or the questions to answer first. Raises InvalidError or RefusedError."""
     destination = existing.destination
-    own_builds = [build.service for build in existing.stack.builds if build.place.file == existing.own_file]
-    answers = replace(_without_route(answers, existing), own_mounts=_own_mounts(existing), own_builds=own_builds)
+    answers = _with_own_settings(_without_route(answers, existing), existing)
     stand_ins = StandIns(local, existing, answers)
     try:
         decisions = decide(stand_ins.files(), existing.name, destination.defaults, answers, existing.answers)
@@ -104,6 +103,19 @@ def _without_route(answers: Answers, existing: Existing) -> Answers:
         advice = f"write `domain` and `port` under the service's `{EXTENSION}` in {existing.label(existing.own_name)}"
         raise RefusedError(f"an update changes no domain: {advice}")
     return answers
+
+
+def _with_own_settings(answers: Answers, existing: Existing) -> Answers:
+    """Add the facts about the user's file."""
+    settings = {
+        name: service.section(EXTENSION) for name, service in existing.stack.project.section("services").items()
+    }
+    return replace(
+        answers,
+        routes={name: own["port"] for name, own in settings.items() if own.get("domain")},
+        own_mounts=_own_mounts(existing),
+        own_builds=[build.service for build in existing.stack.builds if build.place.file == existing.own_file],
+    )
 
 
 def _own_mounts(existing: Existing) -> dict[str, list[str]]:

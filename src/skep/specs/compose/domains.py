@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import get_args
 
 from skep.model.domains import MERGE_ADVICE, PROXY_NETWORK, REDIRECT_BESIDE_PATH, has_path
+from skep.model.folder import GENERATED_FILE
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.routers import (
     DEFAULT_LABELS,
@@ -70,7 +71,8 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
     """Add the settings of the service's `x-skep`. `body` is its service spec, without the router."""
     own = service.section(EXTENSION)
     if "domain" not in own.places:
-        for key in (key for key in KEYS if key in own.places):
+        # `skep add` generates the middlewares for a domain that stands in another file.
+        for key in (key for key in KEYS if key in own.places and not own.at(key).file.endswith(f"/{GENERATED_FILE}")):
             report.error(own.at(key), "has no effect without a domain; add x-skep.domain, or remove this key")
         return options
     place = own.at("domain")
