@@ -4,8 +4,11 @@ import pytest
 
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key
+from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.unsaved import FillState
-from tests.sim.data.notes import ANN, SHOP, Notes, with_notes
+from tests.fakes.container_files import COPY_S
+from tests.sim.data.notes import ANN, SHOP, Notes, reach, with_notes
+from tests.sim.sets.application import BACKUP, DATA, UPLOADS, Application, with_application
 
 
 @with_notes
@@ -109,3 +112,57 @@ def test_no_command_deletes_the_containers_that_a_fill_has_stopped(command: str)
         assert notes.seen() == {"/app/media/a": "1"}
 
     test()
+
+
+@with_notes
+async def test_a_fill_overwrites_no_files_that_appear_after_its_start(notes: Notes) -> None:
+    notes.write(a="1")
+    notes.mount()
+    await notes.send()
+    await notes.reach(FillState.STOPPING)
+    world = notes.project.sim.world
+    for machine in world.machines.values():
+        await world.engine(machine).create_volume("shop_data", {})
+        notes.files.volume(machine.host, "shop_data")["a"] = "by hand"
+    assert "has files on node" in (await notes.problems())["WaitingForVolume"]
+    await notes.deploy(fill="none")
+    assert (notes.seen(), len(notes.kept())) == ({"/app/media/a": "by hand"}, 1)
+
+
+@with_notes
+async def test_a_deploy_that_adds_the_mount_and_scales_to_zero_keeps_the_files(notes: Notes) -> None:
+    notes.write(a="1")
+    notes.mount()
+    notes.web["deploy"] = {"replicas": 0}
+    await notes.deploy()
+    await notes.sleep(60)
+    notes.web["deploy"] = {"replicas": 1}
+    await notes.deploy()
+    assert notes.seen() == {"/app/media/a": "1"}
+
+
+@with_application
+async def test_a_half_filled_volume_is_in_no_backup(app: Application) -> None:
+    app.policy["while"] = "running"
+    await app.open()
+    await app.do(BACKUP)
+    files = app.sim.world.probes.files
+    [first] = files.running("shop_web")
+    for name in "abc":
+        files.write(first, f"/app/media/{name}", "1")
+    app.web["volumes"].append("media:/app/media")
+    app.file["volumes"]["media"] = {}
+    await app.send()
+    await reach(app, FillState.COPYING)
+    await app.sim.clock.sleep(COPY_S + 1)
+    files.broken.add(first.host.name)
+    await app.restart()
+    await app.sim.clock.sleep(120)
+    for request in (
+        TransferRequest(TransferKind.BACKUP, "shop_media", "ann", during="running"),
+        TransferRequest(TransferKind.RESTORE, UPLOADS, "ann", force=True),
+    ):
+        with pytest.raises(RefusedError, match="volume shop_media is being filled"):
+            await app.core.transfers.start(request)
+    await app.do(BACKUP)
+    assert {*app.sealed()[-1]} == {DATA, UPLOADS}

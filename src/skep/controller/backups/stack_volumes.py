@@ -85,10 +85,11 @@ class StackVolumes:
         if request.kind is TransferKind.RESTORE:
             items, refusals = stack_volumes.with_targets(request, survey, named, presence)
         else:
+            unfilled = {fill.volume for fill in self._cluster_volumes.stops.unfilled(cluster)}
             unused = [
                 volume
                 for volume in volumes
-                if stack_volumes.is_unused(survey, self.records.document(cluster, volume), presence[volume])
+                if volume in unfilled or stack_volumes.is_unused(survey, self.records.document(cluster, volume), presence[volume])
             ]
             items = tuple(item for item in request.items if item.volume not in unused)
             refusals = [why for item in items for why in plans.source_refusals(survey, item.volume, request.stack)]

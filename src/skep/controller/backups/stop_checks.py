@@ -12,8 +12,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 
 from skep.controller.unsaved.finds import Finds
-from skep.model.errors import StopDeletesDataError
-from skep.model.transfers import StoredTransfer, TransferStep
+from skep.model.errors import RefusedError, StopDeletesDataError
+from skep.model.transfers import StoredTransfer, TransferKind, TransferStep
+from skep.model.unsaved import Fill, FillState
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.steps import StopCheck
 from skep.planner.unsaved import texts
@@ -36,6 +37,7 @@ class StopChecks:
         """
         transfer = stored.transfer
         will_stop = TransferStep.STOP in stored.steps
+        self._require_filled(stored, observed)
         report = await self.finds.for_request(transfer.cluster, _services(stored, observed), searches=will_stop)
         if not will_stop:
             hidden = (find for find in report.finds if find.covered in transfer.volumes)
@@ -44,6 +46,19 @@ class StopChecks:
         if report.refusals:
             raise StopDeletesDataError("\n".join(report.refusals))
         return stored, report.notes
+
+    def unfilled(self, cluster: str) -> list[Fill]:
+        """The fills whose volumes may have a part of their files."""
+        fills = self.finds.records.fills(cluster)
+        return [fill for fill in fills if fill.state in (FillState.STOPPING, FillState.COPYING)]
+
+    def _require_filled(self, stored: StoredTransfer, observed: TransferObservation) -> None:
+        """Refuse to copy a half-filled volume, or to stop a fill's services. Only a restore waits for no release."""
+        transfer = stored.transfer
+        stopped = _services(stored, observed) if transfer.kind is TransferKind.RESTORE else ()
+        for fill in self.unfilled(transfer.cluster):
+            if fill.volume in transfer.volumes or fill.services.intersection(stopped):
+                raise RefusedError(f"volume {fill.volume} is being filled. Wait until the copy has ended")
 
     async def prepare(self, stored: StoredTransfer, observed: TransferObservation) -> StopCheck:
         """Look at the mounts right before the stop, since the plan may be hours old. If all is well, save the logs.

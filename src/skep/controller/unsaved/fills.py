@@ -218,6 +218,9 @@ class Fills:
         if running := [source.id for source in sources if source.container.state in ("running", "paused")]:
             raise NotReadyError(f"container {listing(running)} still runs")
         targets = await self._targets(cluster, fill, specs)
+        for node, engine in targets:
+            if node.id not in fill.node_ids and not await engine.container_files.is_empty(fill.volume):
+                raise NotReadyError(f"it has files on node {node.name} by now")
         parts = await self._parts(cluster, fill, sources)
         begun = replace(fill, node_ids=tuple(sorted({*fill.node_ids, *(node.id for node, _ in targets)})))
         await self._store(cluster, fill, begun)
