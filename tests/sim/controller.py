@@ -215,10 +215,12 @@ class Simulation:
         assert self.core is not None
         await self.core.commands.apply([SourceFile("sim", texts(documents))], Caller("sim"))
 
-    async def delete(self, *documents: dict[str, object]) -> None:
+    async def delete(self, *documents: dict[str, object], losses: tuple[str, ...] = ()) -> None:
         assert self.core is not None
         self.ending |= {str(d["ID"]) for d in documents if "ID" in d}
-        await self.core.commands.delete_files([SourceFile("sim", texts(documents))], Caller("sim"))
+        await self.core.commands.delete_files(
+            [SourceFile("sim", texts(documents))], Caller("sim", accepted_losses=losses)
+        )
 
     async def views(self) -> tuple[KeyView, ...]:
         assert self.core is not None

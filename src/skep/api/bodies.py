@@ -159,8 +159,8 @@ class ApplyBody(Body):
 class PlanBody(Body):
     """Files to preview. adopt, resolve, kind, registryAuth and noBackup work as in apply. cachedImages: for stacks,
     reuse the registry responses of the last five minutes' plans. newRepositories: backup policies may name these,
-    although the server's settings lack them so far. deployFollows: do not search the containers for data outside
-    volumes. The deploy does, and may be blocked."""
+    although the server's settings lack them so far. deployFollows: only begin the search for data outside
+    volumes. The deploy awaits it, and may be blocked."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)

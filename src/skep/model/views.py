@@ -559,7 +559,7 @@ class ApplyOptions:
     fills: Mapping[str, str] = field(default_factory=dict, hash=False)
     """By new volume, the container whose database it gets, or `NO_FILL`."""
     deploy_follows: bool = False
-    """A deploy follows this plan, and searches the containers for unsaved data. So the plan does not."""
+    """A deploy follows this plan, so the plan only begins the search for unsaved data, and does not await it."""
 
     @property
     def road(self) -> Road:

@@ -148,7 +148,7 @@ def test_a_workload_is_not_forgotten_while_the_swarm_of_freed_managers_is_silent
         await free(sim, MANAGERS)
         [manager] = sim.world.group("managers")
         sim.world.cut(manager, 100.0)
-        await sim.delete(workload())
+        await sim.delete(workload(), losses=("web",))
         await sim.clock.sleep(60)
         assert len([v for v in await sim.views() if v.kind == "workload"]) == 1
         await sim.until(lambda views: all(v.kind == "group" for v in views), 120)

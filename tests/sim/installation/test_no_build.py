@@ -14,6 +14,7 @@ from skep.cli.install.builds import builds_of
 from skep.cli.install.deploy import exchange_for
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
+from skep.controller.unsaved.search import FileSearch
 from skep.installation.builds.builder import keys_digest
 from skep.installation.server_settings import has_records_on_servers
 from skep.model.build_record import BuildRecord, image_of
@@ -60,6 +61,9 @@ class Shop:
         """Run `skep deploy shop`. Its builds only put images on the nodes."""
         command = self.command(StackOptions(builds_again=True, named=["shop"]))
         command.preview([])
+        self.deliver(command, tag, **other_tags)
+
+    def deliver(self, command: ApiRelease, tag: str, **other_tags: str) -> None:
         for build in builds_of(command.chosen):
             keys = keys_digest(self.laptop.folder, build, self.laptop.secrets.key.digest)
             record = BuildRecord(other_tags.get(build.service, tag), "", False, keys, "", "2026-01-01T00:00:00Z")
@@ -283,14 +287,24 @@ def test_a_wait_without_a_result_warns(
     assert "has not ended" not in told(Mock(side_effect=[[{"result": "deploying"}], [{"result": "failed"}]]))
 
 
-def test_a_piped_deploy_searches_for_databases_beside_its_build(shop: Shop) -> None:
-    shop.top["x-skep"]["unsaved"] = "block"
-    shop.set("first")
+@pytest.mark.parametrize(
+    ("has_new_source", "build_s", "searches"), [(False, 5, (0, 1)), (True, 5, (1, 1)), (True, 70, (1, 2))]
+)
+def test_a_piped_deploy_searches_for_data_beside_its_build(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, has_new_source: bool, build_s: float, searches: tuple[int, int]
+) -> None:
     shop.release("one")
-    hurried = shop.laptop.project.core.doctor.mounts.hurried
-    for has_new_source in (False, True):
-        options = StackOptions(builds_again=True, is_outdated=Mock(return_value=has_new_source))
-        assert not shop.command(options).preview([]).describe()["Stacks"]
-        assert bool(hurried) == has_new_source
-    shop.release("two")
-    assert not hurried, "the deploy's own search makes another one needless"
+    searched = []
+    through_engine = FileSearch._through_engine
+
+    async def noted(*arguments: Any) -> None:
+        searched.append(arguments)
+        await through_engine(*arguments)
+
+    monkeypatch.setattr(FileSearch, "_through_engine", noted)
+    command = shop.command(StackOptions(builds_again=True, is_outdated=Mock(return_value=has_new_source)))
+    assert not command.preview([]).describe()["Stacks"]
+    shop.laptop.run(asyncio.sleep(build_s))
+    beside_the_build = len(searched)
+    shop.deliver(command, "two")
+    assert (beside_the_build, len(searched), shop.state("web")[0]) == (*searches, "two")

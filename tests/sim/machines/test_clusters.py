@@ -80,7 +80,10 @@ def test_a_service_of_a_silent_swarm_is_not_forgotten() -> None:
         async with sim.running():
             await sim.apply(workload())
             await sim.until(lambda _: sim.world.running("web") == 5, 60)
-            sim.world.cut(manager, 300.0)
+            sim.world.cut(manager, 360.0)
+            with pytest.raises(RefusedError, match="could not search web"):
+                await sim.delete(workload())
+            await sim.clock.sleep(60)
             await sim.delete(workload())
             await sim.clock.sleep(100)
             assert len(await sim.views()) == 1

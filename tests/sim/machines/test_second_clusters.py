@@ -256,7 +256,8 @@ def test_what_is_applied_elsewhere_waits_while_nobody_knows_whether_the_old_is_g
         sim = simulation(seed=1)
         async with sim.running():
             await begun_on_the_first(sim)
-            sim.world.cut(sim.world.group("managers")[0], 500.0)
+            sim.world.cut(sim.world.group("managers")[0], 560.0)
+            await sim.clock.sleep(60)
             await sim.delete(on("managers"))
             await sim.apply(on("second"))
             await sim.clock.sleep(100)

@@ -236,6 +236,7 @@ def test_a_canary_that_never_starts_fails_the_release() -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
         before = running_tasks(sim)
+        await sim.converged(60)
         start_tasks_in(sim, 3000)
         await start_canary(sim, {**FIXED, "Updating": {"MaxUnavailable": 0, "ProgressDeadline": 10}})
         await sim.core.commands.scale(WEB, 8, Caller("sim"))

@@ -117,7 +117,7 @@ async def test_a_service_that_left_its_file_is_pruned(site: Followed) -> None:
 @pytest.mark.parametrize(
     ("risk", "words"),
     [
-        ("files", "shop_db would lose the files in /data"),
+        ("files", "the files in /data"),
         ("added", "another tool has deployed shop_extra"),
         ("taken", "another tool has deployed shop_db"),
     ],
@@ -150,6 +150,7 @@ async def test_a_stack_stays_until_its_anonymous_volumes_are_seen(site: Followed
     probes.image_volumes["web:1"], host = {"/data": False}, probes.hosts[node.host.name]
     await site.push(ONE, BLOG)
     host.error = "no space left on device"
-    assert (await site.push(BLOG), "could not look" in await site.detail()) == ("failed", True)
+    probes.files.broken.add(node.host.name)
+    assert (await site.push(BLOG), "could not search" in await site.detail()) == ("failed", True)
     host.error = ""
     assert (await site.sync(), {*site.images()}) == ("synced", {"blog_web"})

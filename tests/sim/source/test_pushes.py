@@ -145,14 +145,14 @@ def with_data(image: str, *others: str, mounts: tuple[str, ...] = (), **web: obj
     ("before", "after", "is_refused"),
     [
         (with_data("web:2"), with_data("web:3"), True),
-        (with_data("web:2"), with_data("web:2", mounts=("more:/files",)), True),
+        (with_data("web:2"), with_data("web:2", mounts=("more:/files",)), False),
         (with_data("web:2"), with_data("web:2", deploy={"replicas": 0}), True),
         (with_data("web:2"), with_data("web:3", mounts=("cache:/files",)), False),
         (with_data("web:2"), with_data("web:2", "added", deploy={"labels": {"a": "b"}}), False),
         (with_data("web:1"), with_data("web:3"), False),
         (TWO, THREE, False),
     ],
-    ids=["image", "mount", "scale", "disposable", "no restart", "unwritten", "cache"],
+    ids=["image", "fill", "scale", "disposable", "no restart", "unwritten", "cache"],
 )
 def test_only_a_user_gives_up_anonymous_data(before: StackSpec, after: StackSpec, is_refused: bool) -> None:
     async def steps(site: Followed) -> None:

@@ -12,6 +12,7 @@ from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release, UnsavedGuard
 from skep.controller.volume_pins import Pins
 from skep.model.engine import Node, Service
@@ -72,7 +73,7 @@ class DataRisks:
 
         release = Release(cluster, [spec], [spec.name], replaced, is_rollback=is_rollback)
         if options and options.road is Road.SUBMIT:
-            release = replace(release, searches=False)
+            release = replace(release, searching=Searching.NEVER)
         elif options and kept_volumes(spec):
             release = replace(release, live=await self._services(cluster), choices=options.fills)
         return await self.unsaved.of_release(release)

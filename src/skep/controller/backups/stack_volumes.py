@@ -89,7 +89,8 @@ class StackVolumes:
             unused = [
                 volume
                 for volume in volumes
-                if volume in unfilled or stack_volumes.is_unused(survey, self.records.document(cluster, volume), presence[volume])
+                if volume in unfilled
+                or stack_volumes.is_unused(survey, self.records.document(cluster, volume), presence[volume])
             ]
             items = tuple(item for item in request.items if item.volume not in unused)
             refusals = [why for item in items for why in plans.source_refusals(survey, item.volume, request.stack)]

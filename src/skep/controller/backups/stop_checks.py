@@ -11,7 +11,7 @@ the stop, because the plan may be hours old by then.
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, replace
 
-from skep.controller.unsaved.finds import Finds
+from skep.controller.unsaved.finds import Finds, Searching
 from skep.model.errors import RefusedError, StopDeletesDataError
 from skep.model.transfers import StoredTransfer, TransferKind, TransferStep
 from skep.model.unsaved import Fill, FillState
@@ -38,7 +38,8 @@ class StopChecks:
         transfer = stored.transfer
         will_stop = TransferStep.STOP in stored.steps
         self._require_filled(stored, observed)
-        report = await self.finds.for_request(transfer.cluster, _services(stored, observed), searches=will_stop)
+        searching = Searching.NOW if will_stop else Searching.NEVER
+        report = await self.finds.for_request(transfer.cluster, _services(stored, observed), searching=searching)
         if not will_stop:
             hidden = (find for find in report.finds if find.covered in transfer.volumes)
             missed = [f"the snapshot lacks {texts.subject(find)}" for find in hidden]

@@ -54,6 +54,7 @@ from skep.controller.status.overview.monitor import OVERVIEW
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.schedule_views import ScheduleViews
 from skep.controller.status.status import Status
+from skep.controller.unsaved.early_searches import EarlySearches
 from skep.controller.unsaved.finds import Finds
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.unsaved.search import FileSearch
@@ -169,7 +170,9 @@ class Core(Feature):
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock)
         engine_of = self.node_engines.if_known
-        self.finds = Finds(self.unsaved, FileSearch(self.node_facts, engine_of), self.jobs, self.pins, catalog)
+        files = FileSearch(self.node_facts, engine_of)
+        early = EarlySearches(files, self.supervisor, clock)
+        self.finds = Finds(self.unsaved, files, early, self.jobs, self.pins, catalog)
         self.unsaved_guard = UnsavedGuard(self.finds, FillSources(self.jobs, engine_of), clock)
 
     def _build_status(self, world: Dependencies, options: Options) -> None:

@@ -11,6 +11,7 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.failed_images import failed_image_risks
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
@@ -172,7 +173,7 @@ class StackRisks:
             survey.pruned(),
             live=None if is_repeat or is_rebuild or survey.manager is None else survey.services,
             choices=options.fills,
-            searches=not (options.deploy_follows or is_rebuild),
+            searching=Searching.NEVER if is_rebuild else _searching(options),
             is_rollback=survey.rollback is not None,
             unreachable=survey.unreachable,
         )
@@ -187,6 +188,13 @@ class StackRisks:
         plans = await preview.plan(survey, resolve=resolve)
         counts = {spec.name: spec.count for spec in survey.workloads if spec.mode == "replicated"}
         return {plan.name for plan in plans if plan.restarts or counts.get(plan.name, plan.replicas) < plan.replicas}
+
+
+def _searching(options: ApplyOptions) -> Searching:
+    """Only the commands of a folder plan their deploy ahead."""
+    if options.deploy_follows:
+        return Searching.EARLY
+    return Searching.UNLESS_EARLY if options.road is Road.INSTALL else Searching.NOW
 
 
 def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:

@@ -3,12 +3,14 @@
 import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 
 from skep.controller.clusters.registry import NO_SWARM
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.jobs import Jobs
-from skep.controller.unsaved.search import FileSearch
+from skep.controller.unsaved.early_searches import EarlySearches
+from skep.controller.unsaved.search import NO_RESULTS, FileSearch, Results
 from skep.controller.volume_pins import Pins
 from skep.model.doctor import NoReport, Obstacle
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, StaleTermError, UnavailableError
@@ -33,12 +35,25 @@ _FILTERED_MAX = 20
 """The most names in the filter of a listing. A request about few services must not read a whole large Swarm."""
 
 
+class Searching(Enum):
+    """When a request has the containers searched."""
+
+    NOW = auto()
+    NEVER = auto()
+    """Only the earlier finds count."""
+    EARLY = auto()
+    """Like NEVER, but a search begins for the deploy that follows."""
+    UNLESS_EARLY = auto()
+    """Like NOW, but the results of such a search count."""
+
+
 @dataclass(frozen=True, slots=True)
 class Finds:
     """Searches the containers of services. In each method, None stands for all services, and "" for all nodes."""
 
     records: UnsavedRecords
     files: FileSearch
+    early: EarlySearches
     jobs: Jobs
     pins: Pins
     catalog: SpecCatalog
@@ -48,13 +63,16 @@ class Finds:
         return await self.search(cluster, await self.containers(cluster, services, node_id))
 
     async def for_request(
-        self, cluster: str, services: Collection[str] | None = None, node_id: str = "", *, searches: bool = True
+        self,
+        cluster: str,
+        services: Collection[str] | None = None,
+        node_id: str = "",
+        *,
+        searching: Searching = Searching.NOW,
     ) -> MountReport:
-        """Like `look`, while a user waits. Without `searches`, only the earlier finds count.
-
-        A Swarm that is down takes specs all the same, so then they do too.
-        """
-        if not (searches or MountReport(await self.running(cluster)).of(services).finds):
+        """Like `look`, while a user waits. A Swarm that is down still takes specs, so earlier finds count then."""
+        searches = searching in (Searching.NOW, Searching.UNLESS_EARLY)
+        if searching is Searching.NEVER and not MountReport(await self.running(cluster)).of(services).finds:
             return MountReport()
         try:
             async with asyncio.timeout(LIST_S):
@@ -65,7 +83,12 @@ class Finds:
             is_down = isinstance(error, NotReadyError | NotFoundError)
             why = str(error) or "the Swarm has not responded in time"
             return (await self.unlisted(cluster, why, is_excused=is_down or not searches)).of(services, node_id)
-        return await self.search(cluster, containers, REQUEST_S) if searches else await self.recall(cluster, containers)
+        if searching is Searching.EARLY:
+            self.early.begin(cluster, containers, REQUEST_S)
+        if not searches:
+            return await self.recall(cluster, containers)
+        known = await self.early.take(containers) if searching is Searching.UNLESS_EARLY else NO_RESULTS
+        return await self.search(cluster, containers, REQUEST_S, known)
 
     async def _with_any_manager(self, cluster: str, names: Collection[str] | None, node_id: str) -> list[LiveContainer]:
         """Like `containers`. After a manager has failed, the second attempt finds another, or that there is none."""
@@ -120,12 +143,16 @@ class Finds:
         return [container for container in found if node_id in ("", container.node.id)]
 
     async def search(
-        self, cluster: str, containers: Sequence[LiveContainer], limit_s: float = BACKGROUND_S
+        self,
+        cluster: str,
+        containers: Sequence[LiveContainer],
+        limit_s: float = BACKGROUND_S,
+        known: Results = NO_RESULTS,
     ) -> MountReport:
-        """Search these containers, and store their finds."""
+        """Search these containers unless their files are `known`, and store their finds."""
         if not containers:
             return MountReport()
-        search = await self.files.search(cluster, containers, limit_s)
+        search = await self.files.search(cluster, containers, limit_s, known)
         searched = [(container, files) for container in containers if (files := search.files.get(container.id))]
         report = mount_report(searched)
         await self._store(cluster, {container.id for container, _ in searched if container.spec}, report.finds)

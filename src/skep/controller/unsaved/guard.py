@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.unsaved.finds import Finds
+from skep.controller.unsaved.finds import Finds, Searching
 from skep.controller.unsaved.sources import FillSources
 from skep.model.engine import Service
 from skep.model.errors import SkepError, StaleTermError
@@ -29,7 +29,7 @@ class Release:
     candidates: the services that may lose a container. `replaced` finds those that do, which may take a while.
     live: the Swarm's services by name. A change without them begins no fill.
     choices: the user's `--fill`, by volume.
-    searches: if false, only earlier finds count, unless a volume is new.
+    searching: a release with a new volume searches at once in any case.
     unreachable: why the Swarm is known to be down, if it is.
     """
 
@@ -40,7 +40,7 @@ class Release:
     removed: Collection[str] = ()
     live: Mapping[str, Service] | None = None
     choices: Mapping[str, str] = field(default_factory=dict)
-    searches: bool = True
+    searching: Searching = Searching.NOW
     is_rollback: bool = False
     unreachable: str = ""
 
@@ -83,7 +83,8 @@ class UnsavedGuard:
         if release.unreachable:
             report = (await self.finds.unlisted(cluster, release.unreachable, is_excused=True)).of(names)
         else:
-            report = await self.finds.for_request(cluster, names, searches=release.searches or has_new_volume)
+            searching = Searching.NOW if has_new_volume else release.searching
+            report = await self.finds.for_request(cluster, names, searching=searching)
         record = await self.finds.records.of(cluster)
         finds = [*record.finds, *(find for find in report.finds if find not in record.finds)]
         plans = await self._plan_fills(release, record, finds)

@@ -7,10 +7,11 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from types import MappingProxyType
 
 from skep.controller.node_facts.facts import NodeFacts
 from skep.model.databases import is_within
@@ -27,6 +28,11 @@ from skep.ports import Engine, StreamsLogs, can
 
 EngineOf = Callable[[str, Node], Awaitable[Engine | None]]
 """Returns a node's own engine in a cluster, or None if skep knows no way to it."""
+
+Results = Mapping[str, ContainerFiles | None]
+"""The files of containers, by ID. One that has ended has none."""
+
+NO_RESULTS: Results = MappingProxyType({})
 
 CONTAINER = "skep-search"
 
@@ -77,10 +83,12 @@ class FileSearch:
         self._engine_of = engine_of
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def search(self, cluster: str, containers: Sequence[LiveContainer], limit_s: float) -> Search:
-        """Search the containers for at most `limit_s`. A failure leaves them without a result."""
-        search = Search(cluster, containers)
-        nodes = {container.node.id: container.node for container in containers}
+    async def search(
+        self, cluster: str, containers: Sequence[LiveContainer], limit_s: float, known: Results = NO_RESULTS
+    ) -> Search:
+        """Search the containers that are not `known`, for at most `limit_s`. A failure leaves them without a result."""
+        search = Search(cluster, containers, dict(known))
+        nodes = {container.node.id: container.node for container in search.left()}
         with suppress(TimeoutError):
             async with asyncio.timeout(limit_s):
                 await asyncio.gather(*(self._through_engine(search, node) for node in nodes.values()))

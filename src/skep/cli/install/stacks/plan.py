@@ -1,6 +1,7 @@
 """Words the plan for a folder's stacks."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from skep.cli.client import Client
@@ -150,6 +151,8 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         specs = specs_of(stack.spec for stack in stacks)
         for stack in compared:
             notes += _possible_outages(stack, effects.get(stack.spec.name), specs)
+            if stack.spec.name not in ordered:
+                _start_search(server, stack)
     refused = {entry.stack.spec.name for entry in planned if entry.refusal}
     due = frozenset(found.due.keys() - refused)
     return StacksPlan(
@@ -163,6 +166,16 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         commits=found.commits,
         samples=_sample_lines((stack for stack in stacks if stack.spec.name not in found.generations), options),
     )
+
+
+def _start_search(server: StackServer, stack: FolderStack) -> None:
+    """Have the leader search the containers that a build will replace, so that the deploy need not wait for that.
+
+    Any plan with their next images starts the search. The deploy itself reports the finds and the errors.
+    """
+    if builds := [*filter(server.options.is_outdated, stack.stack.builds)]:
+        with suppress(CommandError):
+            server.plan(stack.spec.name, [_with_next_images(stack, builds)])
 
 
 def _possible_outages(stack: FolderStack, effects: DeployEffects | None, specs: Sequence[JsonObject]) -> Iterator[str]:
