@@ -58,7 +58,9 @@ application.route("/", methods=["GET", "POST"])(lambda: flask.render_template("h
     "celery/site_.py": """
 import celery
 app = celery.Celery(broker="redis://", backend="redis://")
-tick = app.task(name="tick")(lambda: "ok")
+@app.task(name="tick")
+def tick():
+    return "ok"
 app.conf.beat_schedule = {"tick": {"task": "tick", "schedule": 1}}
 def application(environ, respond):
     respond("200 OK", [])
