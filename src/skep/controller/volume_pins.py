@@ -35,7 +35,7 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.holds import without_holds
+from skep.model.holds import without_carriers
 from skep.model.json import JsonObject, value_at
 from skep.model.paths import path_volumes
 from skep.model.restic import HELPER_LABEL
@@ -179,7 +179,7 @@ class Pins:
         With `volumes`, only the tasks of their services, and of the services `names`, are listed. restic's jobs are
         left out: they mount a volume also where it does not live.
         """
-        listed = without_holds(await manager.services())
+        listed = without_carriers(await manager.services())
         services = [service for service in listed if HELPER_LABEL not in service.labels]
         if volumes is None:
             tasks = await manager.tasks({})

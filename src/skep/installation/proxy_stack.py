@@ -8,9 +8,12 @@ from skep.model.proxy_settings import (
     FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FILES_FLAG,
+    HTTPS_FLAG,
     METRICS_FLAGS,
+    NO_SEARCH_DOMAIN,
     OWN_NAMES_OPTION,
     QUICK_RELOAD_FLAG,
+    REQUEST_FLAGS,
     TRANSPORTS_CONFIG,
     TRANSPORTS_FILE,
     flag_lines,
@@ -63,6 +66,8 @@ services:
       - --providers.swarm.refreshSeconds=1  # with the default of 15, releases lose requests
       - {quick_reload_flag}  # with the default of 2s, sticky visitors do too
       - {files_flag}
+      - {https_flag}
+{request_flags}
       - --ping.manualRouting=true
       - --global.checkNewVersion=false
       # `skep stack logs` shows the requests that fail. No path is logged, because its query may hold a token
@@ -75,6 +80,7 @@ services:
       - {{target: 443, published: 443, mode: host}}
     networks: [proxy]
     dns_opt: ["{own_names_option}"]  # a waiting request never goes to a namesake outside the Swarm
+    dns_search: ["{no_search_domain}"]  # nor does a login's request
     configs:
       - {{source: {transports_config}, target: {transports_file}}}
     volumes:
@@ -125,6 +131,9 @@ def proxy_stack(email: str) -> str:
         email_flag=json.dumps(flag.replace("$", "$$"), ensure_ascii=False),
         quick_reload_flag=QUICK_RELOAD_FLAG,
         files_flag=FILES_FLAG,
+        https_flag=HTTPS_FLAG,
+        request_flags="\n".join(flag_lines(f"{flag}  # {why}" for flag, why in REQUEST_FLAGS.items())),
+        no_search_domain=NO_SEARCH_DOMAIN,
         own_names_option=OWN_NAMES_OPTION,
         transports_config=TRANSPORTS_CONFIG,
         transports_file=TRANSPORTS_FILE,

@@ -1,13 +1,16 @@
 """The names by which a *hold* is known: a temporary route on which requests wait while their service is replaced.
 
-Its routers are the labels of a Swarm service without replicas, which belongs to no stack and to no workload.
+Its routers are the labels of a *carrier*: a Swarm service without replicas, which belongs to no stack and to no
+workload. Another carrier has the closed routes of `planner/stacks/closed_routes.py`.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from skep.model.domains import router_mark
 from skep.model.engine import Service
+from skep.model.json import JsonObject
+from skep.model.routers import ENABLE_LABEL
 
 HOLD_LABEL = "skep.hold"
 """The label of a hold's Swarm service. Its value is the full name of the service whose requests wait."""
@@ -15,8 +18,10 @@ HOLD_LABEL = "skep.hold"
 HOLD_HEADER = "X-Skep-Hold"
 """The response header that a hold's routers set."""
 
-REQUESTS_MAX = 150
-"""The most requests for one domain that a proxy keeps open during a hold. It answers further ones with 429."""
+CLOSED_NAME = "skep-closed-routes"
+CLOSED_LABEL = "skep.closed"
+CLOSED_ROUTER_PREFIX = "skep-closed-"
+"""The name and the label of the carrier of the closed routes, and the start of its routers' names."""
 
 BLACKOUT_MAX_S = 60.0
 """A hold ends when its service has given no answer for this long. Later visitors get the usual 503."""
@@ -37,12 +42,31 @@ def is_hold(service: Service) -> bool:
     return HOLD_LABEL in service.labels
 
 
-def without_holds(services: Iterable[Service]) -> list[Service]:
+def is_carrier(labels: Mapping[str, object]) -> bool:
+    """Whether these are the labels of a carrier."""
+    return HOLD_LABEL in labels or CLOSED_LABEL in labels
+
+
+def without_carriers(services: Iterable[Service]) -> list[Service]:
     """The services of a listing that count for commands.
 
-    A hold repeats the domains, middlewares and network of its service. A plan would report it as that service's rival.
+    A carrier repeats the domains, middlewares and network of other services. A plan would report it as their rival.
     """
-    return [service for service in services if not is_hold(service)]
+    return [service for service in services if not is_carrier(service.labels)]
+
+
+def carrier_spec(name: str, labels: Mapping[str, str], network: str) -> JsonObject:
+    """The spec of a carrier. Its image need not exist.
+
+    Traefik ignores a service without tasks, unless it has `lbswarm`, and its spec names the default mode `vip`.
+    """
+    return {
+        "Name": name,
+        "Labels": {**labels, ENABLE_LABEL: "true", "traefik.swarm.lbswarm": "true"},
+        "Mode": {"Replicated": {"Replicas": 0}},
+        "EndpointSpec": {"Mode": "vip"},
+        "TaskTemplate": {"ContainerSpec": {"Image": "skep/hold:none"}, "Networks": [{"Target": network}]},
+    }
 
 
 @dataclass(frozen=True, slots=True)

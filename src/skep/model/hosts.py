@@ -19,6 +19,11 @@ class Install(StrEnum):
     NONE = "none"
 
 
+def cuts_open_requests(engine_version: str) -> bool:
+    """Whether this Engine drops a virtual IP once a container on another node begins to stop (moby/moby#51651)."""
+    return re.match(r"29\.(0\.|1\.[0-4](?![0-9]))", engine_version) is not None
+
+
 def loses_names(engine_version: str) -> bool:
     """Whether this Engine forgets the services of a node that was cut off for some seconds (moby/moby#53141)."""
     return re.match(r"29\.[0-7]\.", engine_version) is not None

@@ -1,4 +1,4 @@
-"""Traefik's settings for visitors. `skep init --https` writes them, and `skep doctor` prints those that are missing."""
+"""Traefik's settings for visitors. `skep init --https` writes them, and `skep add proxy --update` the missing ones."""
 
 import json
 from collections.abc import Iterable, Mapping
@@ -22,6 +22,17 @@ FAILED_REQUEST_FLAGS = (
     ),
 )
 """The flags that log each failed request. `RequestPath` is left out: before 3.7.3, Traefik adds the query to it."""
+
+REQUEST_FLAGS = {
+    "--entryPoints.websecure.http.encodeQuerySemicolons=true": "or `;` in a query arrives as `&`",
+    "--serversTransport.forwardingTimeouts.idleConnTimeout=1s": "or a POST can meet a closing connection",
+}
+"""The flags against Traefik's defaults that harm requests, each with its reason."""
+
+HTTPS_MIDDLEWARE = "skep-https"
+HTTPS_SETTING = "entryPoints.websecure.http.middlewares"
+HTTPS_FLAG = f"--{HTTPS_SETTING}={HTTPS_MIDDLEWARE}@file"
+"""This flag takes all domains down unless the proxy has the present `TRANSPORTS`."""
 
 QUICK_RELOAD_FLAG = "--providers.providersThrottleDuration=100ms"
 """By default, Traefik applies at most one change of its routes in 2 s."""
@@ -56,6 +67,12 @@ http:
       insecureSkipVerify: true
       forwardingTimeouts:
         dialTimeout: 1s
+        idleConnTimeout: 1s
+  middlewares:
+    {HTTPS_MIDDLEWARE}:  # a WebSocket would get `wss`, which some frameworks refuse
+      headers:
+        customRequestHeaders:
+          X-Forwarded-Proto: https
 """
 """The content of `TRANSPORTS_FILE`.
 
@@ -64,6 +81,21 @@ A held request gets a new connection, because Traefik must not repeat a request 
 
 OWN_NAMES_OPTION = "ndots:1"
 """With this option of DNS, Docker never asks the host's resolver for the name of a service that has no container."""
+
+NO_SEARCH_DOMAIN = "."
+"""With this as its only search domain, a proxy never takes `auth.company.example` for a missing service `auth`."""
+
+
+def unavailable_labels(name: str) -> dict[str, str]:
+    """The middlewares `NAME-headers` and `NAME-status`, which answer each request with 503."""
+    prefix = f"traefik.http.middlewares.{name}"
+    return {
+        f"{prefix}-headers.headers.customResponseHeaders.Retry-After": "30",
+        f"{prefix}-headers.headers.customResponseHeaders.Cache-Control": "no-store",
+        f"{prefix}-status.ipAllowList.sourceRange": "255.255.255.255/32",
+        f"{prefix}-status.ipAllowList.rejectStatusCode": "503",
+    }
+
 
 FALLBACK_ROUTER = "no-replica"
 FALLBACK_SERVICE_LABEL = "traefik.http.routers.no-replica.service"
@@ -74,10 +106,7 @@ FALLBACK_LABELS = {
     "traefik.http.routers.no-replica.priority": "-1000",
     FALLBACK_SERVICE_LABEL: "challenges",
     "traefik.http.routers.no-replica.middlewares": "no-replica-headers,no-replica-status",
-    "traefik.http.middlewares.no-replica-headers.headers.customResponseHeaders.Retry-After": "30",
-    "traefik.http.middlewares.no-replica-headers.headers.customResponseHeaders.Cache-Control": "no-store",
-    "traefik.http.middlewares.no-replica-status.ipAllowList.sourceRange": "255.255.255.255/32",
-    "traefik.http.middlewares.no-replica-status.ipAllowList.rejectStatusCode": "503",
+    **unavailable_labels(FALLBACK_ROUTER),
 }
 """The router that answers 503 if no other one matches. Traefik drops a service's router with its last replica.
 

@@ -3,8 +3,11 @@
 They are part of the rendered format, and must not change.
 """
 
+import base64
+
 from skep.model.domains import PROXY_NETWORK, ROUTER_HEADER, router_mark, router_name, split_domain
 from skep.model.json import JsonObject, list_at, value_at
+from skep.model.passwords import LOGIN_COOKIE, LOGIN_DAYS, LOGIN_PATH, LOGIN_USER, login_tokens
 from skep.model.proxy_settings import TLS_TRANSPORT
 from skep.model.stack import ServiceOptions
 
@@ -16,6 +19,12 @@ NETWORK_LABELS = ("traefik.swarm.network", "traefik.docker.network")
 RETRY_ATTEMPTS = 20
 """With `RETRY_INTERVAL`, this lost 1 of 3,350 requests when the host of one of two replicas died. 4 lost 12 %."""
 RETRY_INTERVAL = "100ms"
+
+RANKS_ABOVE = 3
+"""The priorities above that of a domain's router which belong to it: for its cookie, its login, and their holds."""
+
+_COOKIE = "-cookie"
+_LOGIN = "-login"
 
 
 def routers_of(service: str, options: ServiceOptions) -> dict[str, str]:
@@ -41,14 +50,71 @@ def router_labels(service: str, options: ServiceOptions) -> dict[str, str]:
         f"traefik.http.middlewares.{name}-retry.retry.attempts": str(RETRY_ATTEMPTS),
         f"traefik.http.middlewares.{name}-retry.retry.initialInterval": RETRY_INTERVAL,
     }
-    middlewares = ",".join((f"{name}-mark", *options.middlewares, f"{name}-retry"))
+    login = (f"{name}-password",) if options.password else ()
+    middlewares = ",".join((f"{name}-mark", *options.middlewares, *login, f"{name}-retry"))
     routers = routers_of(service, options)
     for domain in options.domains:
         router = routers[domain]
         labels[f"traefik.http.routers.{router}.rule"] = _rule(domain)
         labels[f"traefik.http.routers.{router}.service"] = name
         labels[f"traefik.http.routers.{router}.middlewares"] = middlewares
+    for domain in options.domains if options.password else ():
+        labels |= _password_labels(name, routers[domain], domain, options)
     return labels | _balancer_labels(name, options) | _redirect_labels(name, routers, options)
+
+
+def password_label(service: str) -> str:
+    """The label with the digest of a service's password."""
+    return _users_label(router_name(service))
+
+
+def _users_label(name: str) -> str:
+    return f"traefik.http.middlewares.{name}-password.basicAuth.users"
+
+
+def login_routers(router: str) -> tuple[str, str]:
+    """The further routers of a domain with a password: for requests with the cookie, and for the one that sets it."""
+    return router + _COOKIE, router + _LOGIN
+
+
+def is_login_router(service: str, router: str) -> bool:
+    """Whether the router is one of the `login_routers` of the service with this full name."""
+    return router.startswith(router_name(service)) and router.endswith((_COOKIE, _LOGIN))
+
+
+def _password_labels(name: str, router: str, domain: str, options: ServiceOptions) -> dict[str, str]:
+    """The password's middleware, and the `login_routers` of one domain. All have the user's middlewares too.
+
+    A browser goes on sending the password beside the cookie. Such a request takes the domain's own router, which
+    removes that header. Only the login sets the cookie, because that would replace the application's cookies.
+    """
+    host, path = split_domain(domain)
+    rule = _rule(domain)
+    cookie = f"{LOGIN_COOKIE}={login_tokens(options)[host]}"
+    own_login = base64.b64encode(f"{LOGIN_USER}:".encode()).decode()
+    with_cookie = (
+        f"HeaderRegexp(`Cookie`, `(^|; ){cookie}(;|$)`) && !HeaderRegexp(`Authorization`, `^Basic {own_login}`)"
+    )
+    attributes = f"Path=/; Max-Age={LOGIN_DAYS * 86_400}; Secure; HttpOnly; SameSite=Lax"
+    by_cookie, login = login_routers(router)
+    own = (f"{name}-mark", *options.middlewares)
+    labels = {
+        _users_label(name): f"{LOGIN_USER}:{options.password}",
+        f"traefik.http.middlewares.{name}-password.basicAuth.removeHeader": "true",
+        f"traefik.http.middlewares.{login}.headers.customResponseHeaders.Set-Cookie": f"{cookie}; {attributes}",
+        f"traefik.http.middlewares.{login}.headers.customResponseHeaders.Cache-Control": "no-store",
+        f"traefik.http.middlewares.{login}-end.redirectRegex.regex": ".+",
+        f"traefik.http.middlewares.{login}-end.redirectRegex.replacement": f"https://{domain}/",
+    }
+    routers = (
+        (by_cookie, f"{rule} && {with_cookie}", (*own, f"{name}-retry")),
+        (login, f"Host(`{host}`) && Path(`{path}{LOGIN_PATH}`)", (*own, f"{name}-password", login, f"{login}-end")),
+    )
+    for rank, (further, its_rule, middlewares) in enumerate(routers, 1):
+        prefix = f"traefik.http.routers.{further}"
+        labels |= {f"{prefix}.rule": its_rule, f"{prefix}.priority": str(len(rule) + rank), f"{prefix}.service": name}
+        labels[f"{prefix}.middlewares"] = ",".join(middlewares)
+    return labels
 
 
 def _balancer_labels(name: str, options: ServiceOptions) -> dict[str, str]:

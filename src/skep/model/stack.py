@@ -81,6 +81,7 @@ class ServiceOptions:
     sticky: a cookie keeps each visitor on one replica.
     scheme: the protocol that the container speaks on `port`.
     unsaved_paths: the paths in its containers whose data skep need not save, such as the target of a host folder.
+    password: the `password_digest` of the login before its domains. It is hidden like a variable.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -118,6 +119,7 @@ class ServiceOptions:
     sticky: bool = False
     scheme: Scheme = "http"
     unsaved_paths: tuple[str, ...] = ()
+    password: str = field(default="", repr=False)
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from http import HTTPStatus
 
+from skep.model.passwords import login_tokens
 from skep.model.stack import ServiceOptions
 
 PROBE_S = 10.0
@@ -33,6 +34,7 @@ class UrlCheck:
     verifies: the certificate must be trusted.
     is_page: the URL is the user's, so its statuses and redirects count as they do without a mark.
     hold: the value that `HOLD_HEADER` must have in place of the mark. Only with it can a request pass a hold.
+    logins: host names, each with the value of the cookie that passes its password.
     """
 
     url: str = field(repr=False)
@@ -44,10 +46,12 @@ class UrlCheck:
     verifies: bool = True
     is_page: bool = False
     hold: str = ""
+    logins: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
     @classmethod
     def of(cls, options: ServiceOptions) -> "UrlCheck":
-        return cls(options.url, options.connect_to, options.ca, options.expect_status)
+        logins = tuple(login_tokens(options).items())
+        return cls(options.url, options.connect_to, options.ca, options.expect_status, logins=logins)
 
     def accepts(self, status: int) -> bool:
         if self.expect_status:

@@ -5,6 +5,7 @@ import re
 import unicodedata
 
 from skep.model.domains import has_path, split_domain
+from skep.model.passwords import PASSWORD_CHARS_MIN
 
 DOMAIN_MAX = 253
 """The longest name in DNS, in characters."""
@@ -101,3 +102,15 @@ def middleware_fault(name: str) -> str:
     return (
         "" if _MIDDLEWARE.fullmatch(name) else "must be the name of one Traefik middleware, such as auth or auth@file"
     )
+
+
+def password_fault(password: str) -> str:
+    """The reason why the text cannot be an `x-skep.password`, or ""."""
+    if len(password) < PASSWORD_CHARS_MIN:
+        return f"must have at least {PASSWORD_CHARS_MIN} characters. `openssl rand -hex 12` prints such a password"
+    return "" if password.isprintable() else "must not contain line breaks or other control characters"
+
+
+def digest_fault(digest: str) -> str:
+    """The reason why the text is no `password_digest`, or ""."""
+    return "" if re.fullmatch(r"\{SHA\}[A-Za-z0-9+/]{27}=", digest) else "must be a digest in htpasswd's form {SHA}"

@@ -17,8 +17,9 @@ from itertools import chain, pairwise, product
 from urllib.parse import unquote
 
 from skep.model.json import Json, JsonObject, list_at, value_at
+from skep.model.passwords import login_tokens
 from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
-from skep.model.stack import StackService
+from skep.model.stack import ServiceOptions, StackService
 from skep.specs.redaction import HIDDEN, redacted
 from skep.specs.stack_service import workload_of
 from skep.specs.unescaping import readings
@@ -171,12 +172,16 @@ def _of_workload(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
     yield from (label for label in labels if looks_secret(*label))
     if spec.stack:
         yield from spec.stack.options.commands.items()
-        yield from (("secret", text) for text in spec.stack.options.hidden)
+        yield from (("secret", text) for text in _hidden_texts(spec.stack.options))
     health_test = spec.health_check.test[1:] if spec.health_check else ()
     for words in ((*spec.command, *spec.args), health_test):
         if looks_secret("", " ".join(words)):
             # An option such as `--password` serves as the name of the word after it.
             yield from ((before if before.startswith("-") else "", word) for before, word in pairwise(("", *words)))
+
+
+def _hidden_texts(options: ServiceOptions) -> tuple[str, ...]:
+    return (*options.hidden, options.password, *login_tokens(options).values())
 
 
 def _public_of_workload(spec: WorkloadSpec) -> Iterator[str]:
@@ -203,7 +208,7 @@ def _of_stack(spec: StackSpec) -> SpecValues:
         variables = list_at(service.body, "TaskTemplate", "ContainerSpec", "Env")
         named += (str(variable).partition("=")[::2] for variable in variables)
         named += service.options.commands.items()
-        named += (("secret", text) for text in service.options.hidden)
+        named += (("secret", text) for text in _hidden_texts(service.options))
         public += (str(service.body.get("Name")), *_programs(service.options.commands))
     return SpecValues(named, public)
 

@@ -65,7 +65,7 @@ def options_document(options: ServiceOptions) -> JsonObject:
 
 
 def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = None) -> dict[str, str]:
-    """A service's settings for the stack's backups, for plans and histories. `hide` replaces the commands."""
+    """A service's settings for backups, and its password, for plans and histories. `hide` replaces the secret ones."""
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
     if options.database:
         shown["Database"] = options.database
@@ -75,7 +75,8 @@ def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = No
         shown["UnsavedPaths"] = ", ".join(options.unsaved_paths)
     if options.dump_of:
         shown["DumpOf"] = options.dump_of
-    return shown | {name: hide(command) if hide else command for name, command in options.commands.items()}
+    hidden = options.commands | ({"Password": options.password} if options.password else {})
+    return shown | {name: hide(value) if hide else value for name, value in hidden.items()}
 
 
 def options_of(document: Mapping[str, Any]) -> ServiceOptions:

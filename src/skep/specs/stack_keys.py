@@ -81,6 +81,7 @@ _FIELDS = {
     "x-skep.load": ("Load",),
     "x-skep.middlewares": ("Middlewares",),
     "x-skep.overlap": ("Overlap",),
+    "x-skep.password": ("Password",),
     "x-skep.port": ("DomainPort",),
     "x-skep.redirect": ("Redirect",),
     "x-skep.replicas_per_run": ("ReplicasPerRun",),

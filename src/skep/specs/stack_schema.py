@@ -31,7 +31,7 @@ from skep.model.stack import (
     Unsaved,
 )
 from skep.specs.backup_policy import BackupPart, StackBackupPart
-from skep.specs.domains import domain_fault, middleware_fault, redirect_fault
+from skep.specs.domains import digest_fault, domain_fault, middleware_fault, redirect_fault
 from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
@@ -97,6 +97,7 @@ class OptionsPart(Properties):
     sticky: bool = False
     scheme: Scheme = "http"
     unsaved_paths: tuple[str, ...] = ()
+    password: Annotated[str, validated_by(digest_fault)] = ""
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -8,6 +8,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from http import HTTPStatus
+from http.cookies import SimpleCookie
 from urllib.parse import quote, urljoin, urlsplit
 
 import aiohttp
@@ -19,6 +20,7 @@ from skep import __version__
 from skep.model.domains import ROUTER_HEADER
 from skep.model.errors import shortened
 from skep.model.holds import HOLD_HEADER
+from skep.model.passwords import LOGIN_COOKIE
 from skep.model.urls import PROBE_S, RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.system.http_client import connection_cause, system_tls_context, trusting
 
@@ -62,7 +64,7 @@ class HttpProbes:
         first: UrlReply | None = None
         try:
             async with asyncio.timeout(self._timeout_s), _session(check) as session:
-                visit = _Visit(session, check.connect_to, routed)
+                visit = _Visit(session, check, routed)
                 if check.is_page or not check.mark:
                     return await _follow(visit, check)
                 response = await visit.get(_as_written(check.url))
@@ -92,16 +94,18 @@ def _session(check: UrlCheck) -> aiohttp.ClientSession:
 
 
 class _Visit:
-    """The requests of one probe. They go to the address `connect_to`, if one is given.
+    """The requests of one probe. They go to the check's `connect_to`, if it has one.
 
     The Host header, the TLS name and the cookies stay those of the URL. Responses of routers are added to `routed`.
     """
 
-    def __init__(self, session: aiohttp.ClientSession, connect_to: str, routed: list[RoutedResponse]) -> None:
+    def __init__(self, session: aiohttp.ClientSession, check: UrlCheck, routed: list[RoutedResponse]) -> None:
         self._routed = routed
         self._session = session
-        self._connect_to = connect_to
+        self._connect_to = check.connect_to
         self._cookies = aiohttp.CookieJar(unsafe=True, quote_cookie=False)  # also keeps those of an IP address
+        for host, token in check.logins:
+            self._cookies.update_cookies(SimpleCookie(f"{LOGIN_COOKIE}={token}; Secure"), URL(f"https://{host}/"))
 
     async def get(self, url: URL) -> "_Response":
         peer = URL(f"//{self._connect_to}") if self._connect_to else url

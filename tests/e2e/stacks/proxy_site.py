@@ -47,9 +47,9 @@ class Site:
 
 
 @contextmanager
-def proxy_site(folder: Path, names: Sequence[str]) -> Iterator[Site]:
+def proxy_site(folder: Path, names: Sequence[str], engine_options: Sequence[str] = ()) -> Iterator[Site]:
     """A site without a proxy yet. DNS leads the names to its node."""
-    with host_engine() as engine, pebble(engine, folder / "pebble") as authority:
+    with host_engine(engine_options) as engine, pebble(engine, folder / "pebble") as authority:
         engine.docker("swarm", "init", "--advertise-addr", "127.0.0.1")
         image = authority.build_traefik()
         for name in names:

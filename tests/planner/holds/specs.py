@@ -9,7 +9,7 @@ SHOP = ServiceOptions(domains=("shop.test",), port=8080)
 CONTAINER = {
     "Args": [FILES_FLAG, QUICK_RELOAD_FLAG],
     "DNSConfig": {"Options": [OWN_NAMES_OPTION]},
-    "Configs": [{"File": {"Name": TRANSPORTS_FILE}}],
+    "Configs": [{"ConfigName": "transports", "File": {"Name": TRANSPORTS_FILE}}],
 }
 
 

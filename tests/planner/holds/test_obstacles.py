@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.domains import router_name
 from skep.planner.holds.obstacles import FOREIGN_ROUTING, NEW_ROUTING, NO_PROXY, OPTED_OUT, has_blackout, hold_obstacle
-from skep.planner.holds.routers import hold_spec
+from skep.planner.holds.routers import QUIET, hold_spec
 from tests.planner.holds.specs import CONTAINER, SHOP, proxy, service
 
 CHECKED = {"TaskTemplate": {"ContainerSpec": {"Healthcheck": {"Test": ["CMD", "true"]}}}}
@@ -106,7 +106,7 @@ def test_a_hold_outranks_no_router_that_its_domain_does_not(rule, priority, is_o
 def test_paths_of_one_name_and_their_holds_are_no_obstacle():
     admin = replace(SHOP, domains=("shop.test/admin",))
     media = replace(SHOP, domains=("shop.test/media",))
-    others = [service(media, "shop_media"), hold_spec(service(media, "shop_media"), media, "skep", "1")]
+    others = [service(media, "shop_media"), hold_spec(service(media, "shop_media"), media, "skep", "1", QUIET)]
     assert obstacle(admin, service(name="shop_main"), *others) == ""
     assert obstacle(SHOP, *others) == ""
 
@@ -135,3 +135,8 @@ def test_routers_that_another_tool_has_added_to_the_service_are_an_obstacle(labe
     """A file cannot have such labels, but an update keeps those from `docker service update`."""
     live = service(labels=labels)
     assert hold_obstacle(live, live, SHOP, [proxy()]) == FOREIGN_ROUTING
+
+
+def test_a_proxy_with_files_that_skep_cannot_read_holds_nothing():
+    mounted = proxy(Mounts=[{"Target": "/dynamic/own"}])
+    assert "may have routers in /dynamic/own" in hold_obstacle(service(), service(), SHOP, [mounted])

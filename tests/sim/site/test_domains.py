@@ -61,10 +61,10 @@ class Site(Fleet):
             await self.publish(name, settings, B)
         await self.clock.sleep(150)
 
-    async def send(self, name: str, text: str) -> None:
+    async def send(self, name: str, text: str) -> tuple[ChangeView, ...]:
         files = {"/stack.yml": text.encode(), "/.env": b""}
         contents = read_stack(["/stack.yml"], name, Host(files.__getitem__, {}, "/")).contents
-        await self.core.commands.apply(request(StackSpec(name, contents)), ANN)
+        return await self.core.commands.apply(request(StackSpec(name, contents)), ANN)
 
     async def deploy(self, name: str, text: str) -> None:
         await self.send(name, text)

@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 import trustme
 
+from skep.model.passwords import login_tokens
 from skep.model.spec import StackSpec
-from skep.specs.canonical import from_json, to_json
+from skep.specs.canonical import from_json, hidden_text, to_json
 from skep.specs.compose.reader import Stack
 from skep.specs.stack_service import workload_of
 from tests.specs.compose.reading import errors, read, task, web
@@ -250,3 +251,28 @@ def test_empty_settings_undo_a_merged_domain() -> None:
 def test_only_the_container_labels_that_a_domain_allows_are_to_be_moved(label: str, advice: str) -> None:
     [warning] = read(file(HEALTHY, f"labels: [{label}]")).warnings
     assert warning.message.startswith(advice)
+
+
+def test_a_password_leaves_only_its_digest_and_viewers_see_none_of_that() -> None:
+    stack = read(file(password="correct horse battery"))
+    spec = StackSpec("st", stack.contents)
+    options = stack.contents.services[0].options
+    assert to_json(spec) == to_json(StackSpec("st", read(file(password="correct horse battery")).contents))
+    assert (from_json(to_json(spec)), b"correct horse" in to_json(spec)) == (spec, False)
+    for shown in (spec, workload_of(stack.contents.services[0], "st", "")):
+        text = hidden_text(shown, lambda value: "0" * 12)
+        assert [secret for secret in (options.password, *login_tokens(options).values()) if secret in text] == []
+
+
+@pytest.mark.parametrize(
+    ("lines", "password", "message"),
+    [
+        ((), "short", "must have at least 16 characters"),
+        ((), "${UNSET}", "must have at least 16 characters"),
+        ((), None, "would leave the site open"),
+        ((), "correct horse\nbattery", "must not contain line breaks"),
+        (("ports: ['8080:8080']",), "correct horse battery", "would not guard the service's published ports"),
+    ],
+)
+def test_a_password_that_would_not_guard_is_refused(lines: tuple[str, ...], password: object, message: str) -> None:
+    assert message in errors(file(*lines, password=password))[0]

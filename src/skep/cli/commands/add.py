@@ -10,6 +10,7 @@ from skep.cli.commands.secrets import announce_format
 from skep.cli.errors import CommandError
 from skep.cli.interview import flag_answers, interview
 from skep.cli.output import say
+from skep.cli.proxy_report import update_proxy
 from skep.installation.folder import Folder
 from skep.installation.projects.addition import plan_addition
 from skep.installation.projects.disk import open_project
@@ -17,6 +18,7 @@ from skep.installation.projects.existing import read_existing
 from skep.installation.projects.questions import Answers
 from skep.installation.projects.stack_folder import find_destination, undo_killed_update, write_draft, write_update
 from skep.installation.projects.update import plan_update
+from skep.installation.proxy_update import plan_proxy_update
 from skep.installation.secrets import Secrets
 from skep.model.user_text import printable
 
@@ -44,12 +46,14 @@ def add(
 
     --update takes the project's changes over, with the stored answers. Flags change these answers.
     It keeps your compose.yaml, the volumes' names and all existing variables.
+    For the proxy's stack, it adds the lines that this skep needs.
 
     \b
     Examples:
       skep add shop ../shop --domain shop.example.org
       skep add shop ../shop -c compose.prod.yaml --mount src=code
       skep add shop --update
+      skep add proxy --update
     """
     answers_for = partial(
         flag_answers,
@@ -91,6 +95,9 @@ def _update(name: str, directory: str | None, answers_for: Callable[[str], Answe
     secrets = Secrets.unlock(folder)
     if undo_killed_update(folder, name):
         say(f"The last update of {name} was interrupted. Restored the files that it had replaced.")
+    if directory is None and (of_proxy := plan_proxy_update(secrets, name)):
+        update_proxy(of_proxy, folder)
+        return
     existing = read_existing(secrets, name, directory)
     root = directory or existing.project
     if not directory and not os.path.isdir(root):  # noqa: PTH112 - pathlib raises below an unreadable folder

@@ -12,7 +12,7 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
-from skep.model.holds import without_holds
+from skep.model.holds import without_carriers
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.doctor import subnets
@@ -78,7 +78,7 @@ class SubnetChecks:
             return {}
         nodes = len(await manager.nodes())
         ingress = next((one.name for one in networks if subnets.is_ingress(one)), "")
-        before = {one.name: subnets.live_user(one, networks) for one in without_holds(await manager.services())}
+        before = {one.name: subnets.live_user(one, networks) for one in without_carriers(await manager.services())}
         after = {name: user for name, user in before.items() if not any(name in one.pruned for one in requests)}
         after |= {spec.name: planned_user(spec, ingress) for one in requests for spec in one.workloads}
         found = {}

@@ -90,4 +90,5 @@ class HoldChecks:
 
 def _check(held: Held) -> UrlCheck:
     """A request for the first domain. One is enough, because a proxy reads all labels of a service at once."""
-    return UrlCheck(f"https://{held.options.domains[0]}/", mark=router_mark(held.service), verifies=False)
+    url = f"https://{held.options.domains[0]}/"
+    return UrlCheck(url, mark=router_mark(held.service), verifies=False, logins=UrlCheck.of(held.options).logins)

@@ -4,6 +4,7 @@ Nothing is stored. The hold's Swarm service is its own record, so a new leader f
 """
 
 import asyncio
+from base64 import b64decode
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -29,14 +30,16 @@ from skep.planner.holds.obstacles import (
     has_blackout,
     hold_obstacle,
     is_scaled_to_zero,
+    may_route_to,
     may_stop_containers,
 )
 from skep.planner.holds.progress import Blackout, Look, is_over, is_unused, why_given_up, with_look, with_update
-from skep.planner.holds.routers import CONTROLLER_LABEL, hold_spec
+from skep.planner.holds.routers import CONTROLLER_LABEL, hold_spec, pace_for
 from skep.planner.releases.changes import Change
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.deploy import OPEN, Gated
-from skep.planner.urls.proxies import has_domain
+from skep.planner.urls.proxies import has_domain, is_proxy_spec
+from skep.planner.urls.proxy_abilities import read_configs
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Engine
 from skep.store.documents import SpecDocument
@@ -70,6 +73,7 @@ class Holds:
     """Places, follows and removes the holds of all services. Implements `RequestHolds`.
 
     `specs` returns the workloads that have a domain. The listeners in `on_end` get each hold that has seen a blackout.
+    `rate_of` returns the recent requests per second of a service, if they are known.
     """
 
     def __init__(
@@ -77,6 +81,7 @@ class Holds:
         specs: Callable[[], Sequence[WorkloadSpec]],
         clusters: ClusterRegistry,
         checks: HoldChecks,
+        rate_of: Callable[[str], float | None],
         event_log: EventLog,
         supervisor: Supervisor,
         clock: Clock,
@@ -85,6 +90,7 @@ class Holds:
         self._specs = specs
         self._clusters = clusters
         self._checks = checks
+        self._rate_of = rate_of
         self._event_log = event_log
         self._clock = clock
         self._controller = controller
@@ -196,6 +202,8 @@ class Holds:
         if not await self._checks.proxies.of(held.cluster, held.service):
             return "skep finds no running proxy that shares a network with it"
         if hold is None or not hold.token:
+            if config := await _config_with_router(manager, held, others):
+                return f"the proxy's config {config} may have a router for it, whose middlewares a hold would skip"
             connections = await self._checks.connections(held)
             if cut_off := [node for node, has_connected in connections.items() if not has_connected]:
                 return f"the proxy on {listing(cut_off)} cannot connect to {held.service}:{held.options.port}"
@@ -210,7 +218,8 @@ class Holds:
         hold = _Hold(held, self._clock.monotonic_s())
         self._follow(hold)  # first, because a creation that fails may still take effect
         token = f"{self._clock.wall_s():.3f}"
-        await manager.create_service(hold_spec(live.spec, held.options, self._controller, token), "")
+        pace = pace_for(self._rate_of(held.service))
+        await manager.create_service(hold_spec(live.spec, held.options, self._controller, token, pace), "")
         hold.token = token
         return hold
 
@@ -304,6 +313,15 @@ class Holds:
 
     async def _report(self, service: str, message: str) -> None:
         await self._event_log.announce(str(Key(Kind.WORKLOAD, service)), NOT_HELD, message)
+
+
+async def _config_with_router(manager: Engine, held: Held, specs: Sequence[JsonObject]) -> str:
+    """The name of a config in which one of the proxies among `specs` may have a router for the service, or ""."""
+    for name in (name for proxy in filter(is_proxy_spec, specs) for name in read_configs(proxy)):
+        content = b64decode(str((await manager.config(name)).spec.get("Data", "")))
+        if may_route_to(content.decode(errors="replace"), held.service, held.options):
+            return name
+    return ""
 
 
 async def _service_with_tasks(manager: Engine, name: str) -> tuple[Service | None, Sequence[Task]]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.holds import is_hold
+from skep.model.holds import is_carrier
 from skep.model.logs import LogOptions
 from skep.planner.urls.certificates import FailedOrder, failed_order
 from skep.planner.urls.proxies import Proxy, has_domain, is_proxy, proxies_of
@@ -88,7 +88,7 @@ class Proxies:
                 manager = await self._clusters.manager(cluster)
                 services = await manager.services()
                 if not any(map(is_proxy, services)):
-                    return SwarmData((), [*filter(is_hold, services)], (), {})
+                    return SwarmData((), [service for service in services if is_carrier(service.labels)], (), {})
                 ids = [service.id for service in services if is_proxy(service) or has_domain(service)]
                 tasks = await manager.tasks({"service": ids, "desired-state": ["running"]})
                 return SwarmData(await manager.nodes(), services, tasks, {})

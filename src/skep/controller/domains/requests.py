@@ -34,6 +34,8 @@ from skep.store.documents import REQUEST_FAILURES_PATH
 REQUESTS = "the counts of requests"
 """The name of this work in problems."""
 
+RATE_MINUTES = 5
+
 
 @dataclass(frozen=True, slots=True)
 class _Probed:
@@ -101,6 +103,14 @@ class Requests:
 
     async def totals(self) -> tuple[RequestTotals, ...]:
         return tuple(self._totals(spec.name, domain) for spec in self._specs() for domain in _routers(spec))
+
+    def rate_of(self, service: str) -> float | None:
+        """The requests per second to all domains of a service, in the busiest of its last minutes. None if unknown."""
+        recent = [
+            known.traffic.minutes[-RATE_MINUTES:] for (name, _), known in self._domains.items() if name == service
+        ]
+        totals = [[minute.counts.total for minute in minutes if minute.counts] for minutes in recent]
+        return sum(map(max, totals)) / MINUTE_S if totals and all(totals) else None
 
     def _totals(self, service: str, domain: str) -> RequestTotals:
         totals = self._traffic(service, domain).totals

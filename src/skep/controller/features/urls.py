@@ -1,11 +1,13 @@
 """Builds the parts that probe the URLs of services, keep their history, and count and hold their requests."""
 
+from skep.controller.domains.closed_routes import CLOSED_ROUTES, ClosedRoutes
 from skep.controller.domains.connections import Connections
 from skep.controller.domains.histories import DomainHistories
 from skep.controller.domains.hold_checks import HoldChecks
 from skep.controller.domains.holds import Holds
 from skep.controller.domains.proxies import Proxies
 from skep.controller.domains.proxy_counters import ProxyCounters
+from skep.controller.domains.proxy_leaks import PROXY_LEAKS, ProxyLeaks
 from skep.controller.domains.requests import REQUESTS, Requests
 from skep.controller.domains.urls import URLS, Urls
 from skep.controller.features.core import Core, Feature
@@ -60,11 +62,17 @@ class UrlFeature(Feature):
             self.urls.specs,
             core.world.clusters,
             checks,
+            self.requests.rate_of,
             core.event_log,
             core.supervisor,
             clock,
             core.options.controller,
         )
+        world = core.world
+        self.closed = ClosedRoutes(
+            world.clusters, world.static, proxies, core.catalog, core.observations, core.supervisor
+        )
+        self._leaks = ProxyLeaks(core.catalog, core.status.monitor)
         proxies.on_listing.append(self.holds.note_listing)
         checks.on_responses.append(self.requests.note_responses)
         self.holds.on_end += (self.urls.note_hold_end, self.histories.note_hold_end, self.requests.note_hold_end)
@@ -81,4 +89,6 @@ class UrlFeature(Feature):
     def start(self, supervisor: Supervisor) -> None:
         supervisor.start(URLS, self.urls.run)
         supervisor.start(REQUESTS, self.requests.run)
+        supervisor.start(CLOSED_ROUTES, self.closed.run)
+        supervisor.start(PROXY_LEAKS, self._leaks.run)
         self.histories.start(supervisor)

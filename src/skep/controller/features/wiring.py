@@ -165,6 +165,7 @@ def _connect_deploy_gates(features: Features) -> None:
     gates.append(release_backups.copies_gate)  # the copies of builds, which dumps and restores may run too
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore
+    gates.append(features.urls.closed.gate)  # the closed routes, before any guarded router comes or goes
     gates.append(features.urls.holds.gate)  # the holds of requests, which the proxies read during the backup
     gates.append(release_backups.gate)  # the backup before a release
     gates.append(sets.gate)  # a running dump or restore

@@ -20,7 +20,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.swarm.group_readiness import Readiness
 from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
-from skep.model.holds import without_holds
+from skep.model.holds import without_carriers
 from skep.model.maintenance import PortReply, RoundStep, StoredRound
 from skep.model.nodes import address_of, serves
 from skep.model.plan import ActionKind
@@ -81,7 +81,7 @@ class MaintenanceParts:
                 manager = await self.clusters.manager(cluster)
                 if only_nodes:
                     return SwarmData(await manager.nodes(), (), (), {})
-                services = without_holds(await manager.services())
+                services = without_carriers(await manager.services())
                 tasks = await manager.tasks({"desired-state": sorted(WANTED_STATES)})
                 return SwarmData(await manager.nodes(), services, tasks, {})
         except TimeoutError:

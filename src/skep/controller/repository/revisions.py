@@ -431,7 +431,7 @@ def _text(value: Any) -> str:
 
 def is_secret(path: str, *texts: str, values: HiddenValues = NO_VALUES) -> bool:
     """Whether a diff must hide the values of this field. It must also if they contain one of `values`."""
-    is_like_variable = path.startswith("Env.") or path in ("Dump", "Load", "Verify")
+    is_like_variable = path.startswith("Env.") or path in ("Dump", "Load", "Verify", "Password")
     if is_like_variable or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
         return True
     if path in ("Mounts", "Networks"):

@@ -12,7 +12,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
 from skep.model.engine import ClusterKind, Container, Node, Volume
 from skep.model.errors import NotReadyError, SkepError
-from skep.model.holds import without_holds
+from skep.model.holds import without_carriers
 from skep.model.json import JsonObject
 from skep.model.runs import RUN_LABEL
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
@@ -82,7 +82,7 @@ class SwarmObjects:
         """
         networks = {one.id: one.name for one in await self._manager.cluster_objects("network")}
         users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
-        for service in without_holds(await self._manager.services()):
+        for service in without_carriers(await self._manager.services()):
             earlier = {} if RUN_LABEL in service.labels else service.previous_spec or {}  # no run is rolled back
             previous = [ref for ref in references(earlier) if ref[0] != "network"]
             for kind, name in (*references(service.spec), *previous):

@@ -252,6 +252,7 @@ _ROUTER_KEYS = (
     "x-skep.domain",
     "x-skep.port",
     "x-skep.middlewares",
+    "x-skep.password",
     "x-skep.redirect",
     "x-skep.sticky",
     "x-skep.scheme",

@@ -20,6 +20,7 @@ from skep.planner.holds.notes import (
 )
 from skep.planner.stacks import domains
 from skep.planner.stacks.clashes import clash_warnings
+from skep.planner.stacks.closed_routes import closed_notes
 from skep.planner.stacks.proxy_needs import unmet_needs
 from skep.planner.stacks.routes import Reachable, reachable, services_of
 from skep.planner.urls.proxies import is_proxy_spec
@@ -36,6 +37,8 @@ def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
     elif routed:
         after = [*services_of(survey.spec), *other_services(survey)]
         yield from domains.taken_domains(routed, after, _held_domains(survey), survey.orphans())
+    if survey.rollback is None and survey.cluster.kind not in CONTAINER_CLUSTERS:
+        yield from domains.password_faults(services, _specs_after(survey))
 
 
 def routing_notes(survey: StackSurvey) -> list[Remark]:
@@ -49,6 +52,7 @@ def routing_notes(survey: StackSurvey) -> list[Remark]:
         *clash_warnings(own, others),
         *domains.domain_warnings(services, [*own, *others]),
         *_proxy_warnings(survey),
+        *closed_notes(own, _specs_after(survey), survey.closed_routes),
         *as_notes(filter(None, _new_blackouts(survey))),
     ]
 

@@ -14,7 +14,8 @@ from skep.controller.stacks.objects import StackObjects, contents_of, take_inven
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.holds import without_holds
+from skep.model.holds import CLOSED_LABEL, without_carriers
+from skep.model.json import JsonObject
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
 from skep.model.state import Deploy, ServiceImage
@@ -46,6 +47,7 @@ class StackSurvey:
     is_repeat: the request retries or resumes a stored deploy.
     abandoned_jobs: as in `Deploy`.
     site: the way in which the stack is deployed, which advice must fit.
+    closed_routes: the spec of their carrier, if the Swarm has one.
     """
 
     spec: StackSpec
@@ -69,6 +71,7 @@ class StackSurvey:
     is_repeat: bool = False
     abandoned_jobs: tuple[str, ...] = ()
     site: SiteKind = SiteKind.PLAIN
+    closed_routes: JsonObject | None = None
 
     def leaves(self, name: str) -> bool:
         """Whether the service is one of the `abandoned_jobs`."""
@@ -214,12 +217,13 @@ class Surveyor:
                 raise NotReadyError(f"cluster {cluster} is formed by the groups in these files")
             async with self.objects.driver(cluster, spec.name) as driver:
                 manager = None if snapshot.kind in CONTAINER_CLUSTERS else await self.clusters.manager(cluster)
-                listed = without_holds(await manager.services()) if manager else []
-                services = {service.name: service for service in listed}
+                listed = await manager.services() if manager else []
+                services = {service.name: service for service in without_carriers(listed)}
+                closed = next((service.spec for service in listed if CLOSED_LABEL in service.labels), None)
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
                 if manager:
-                    live = replace(live, network_ids=await manager.network_ids())
+                    live = replace(live, network_ids=await manager.network_ids(), closed_routes=closed)
                 live = await self._with_versions(live)
                 needs_containers = manager is None or live.new_workloads()
                 return replace(live, containers=await driver.containers()) if needs_containers else live

@@ -34,12 +34,17 @@ class HoldLines:
 
     configs: the source and the target of each config to mount. If there are any, the last one has the transports.
     steps: sentences about the changes that are no added lines.
+    dropped_settings, dropped_configs: the names of Traefik's settings and the keys of configs that these steps delete.
+    needs_hands: a step is outside the stack's file, or depends on a mount.
     """
 
     flags: list[str] = field(default_factory=list)
     dns_option: str = ""
     configs: list[tuple[str, str]] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)
+    dropped_settings: list[str] = field(default_factory=list)
+    dropped_configs: list[str] = field(default_factory=list)
+    needs_hands: bool = False
 
     @property
     def is_needed(self) -> bool:
@@ -53,6 +58,7 @@ def missing_hold_lines(spec: JsonObject) -> HoldLines:
         lines.flags.append(QUICK_RELOAD_FLAG)
         if setting(spec, THROTTLE):
             lines.steps.append(f"Delete its present setting of {THROTTLE}.")
+            lines.dropped_settings.append(THROTTLE)
     if not keeps_names_inside(spec):
         lines.dns_option = OWN_NAMES_OPTION
     if not has_transports(spec):
@@ -71,6 +77,7 @@ def _add_transports(spec: JsonObject, lines: HoldLines) -> None:
     target = container_path(folder, TRANSPORTS_NAME)
     lines.configs.append((TRANSPORTS_CONFIG, target))
     if _is_read_only(spec, target):
+        lines.needs_hands = True
         lines.steps.append(
             f"First create the empty file {target} in the source of its read-only mount, on each host of the proxy. "
             "Otherwise Docker cannot mount the config, and the proxy does not start."
@@ -80,13 +87,16 @@ def _add_transports(spec: JsonObject, lines: HoldLines) -> None:
 def _move_into_folder(spec: JsonObject, file: str, lines: HoldLines) -> None:
     """Keep the proxy's single file in use. Once Traefik has a folder, it ignores that file, and its certificates."""
     lines.steps.append(f"Delete --{FILE}={setting(spec, FILE)}, because Traefik reads either a file or a folder.")
+    lines.dropped_settings.append(FILE)
     if is_within(file, FILES_FOLDER):
         return
     target = container_path(FILES_FOLDER, posixpath.basename(file))
     if key := _config_key(spec, file):
         lines.configs.append((key, target))
         lines.steps.append(f"Delete the service's present entry for the config {key}, which moves into the folder.")
+        lines.dropped_configs.append(key)
     else:
+        lines.needs_hands = True
         lines.steps.append(f"Mount {file} at {target}, or the proxy loses the settings in that file.")
 
 

@@ -1,16 +1,21 @@
-"""Suggests the lines that an older proxy's file lacks. The file is the user's, so their absence is no finding."""
+"""Finds the lines that an older proxy's file lacks, and words them as a suggestion of `skep doctor`."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 
 from skep.model.engine import Service
-from skep.model.json import list_at
+from skep.model.json import JsonObject, list_at, object_at
 from skep.model.proxy_settings import (
     FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FALLBACK_ROUTER,
     FALLBACK_SERVICE_LABEL,
+    HTTPS_FLAG,
     METRICS_ADDRESS,
     METRICS_FLAGS,
+    NO_SEARCH_DOMAIN,
+    REQUEST_FLAGS,
+    TRANSPORTS_CONFIG,
     flag_lines,
     label_lines,
     transports_lines,
@@ -20,6 +25,7 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.doctor.hold_lines import HoldLines, missing_hold_lines
 from skep.planner.requests.counters import counts_requests
 from skep.planner.urls.proxies import has_domain, proxy_services
+from skep.planner.urls.proxy_abilities import may_search_outside, reads_swarm, setting
 from skep.planner.volumes.sites import SwarmData
 
 _PORT = METRICS_ADDRESS.partition(":")[2]
@@ -35,23 +41,72 @@ _UNUSED_PORT = {f"traefik.http.services.{FALLBACK_ROUTER}.loadbalancer.server.po
 """Traefik ignores all labels of a Swarm service that names no port."""
 
 
+@dataclass(frozen=True, slots=True)
+class ProxyLines:
+    """The lines that a proxy lacks. Only one that is set up like skep's gets `flags` and `labels`.
+
+    flags: by the comment that says what they are for. They do not include those of `hold`.
+    """
+
+    hold: HoldLines
+    lacks_search: bool
+    flags: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    labels: Mapping[str, str] = field(default_factory=dict)
+    is_like_stock: bool = False
+
+    @property
+    def all_flags(self) -> dict[str, Sequence[str]]:
+        """The flags by their comments, with those of `hold`."""
+        found = {**self.flags, f"for {_HOLD_GAINS}": self.hold.flags if self.is_like_stock else ()}
+        return {comment: flags for comment, flags in found.items() if flags}
+
+    @property
+    def needs_transports(self) -> bool:
+        """Whether the config of the transports must be added, or get its present content."""
+        return bool(self.hold.configs) or any(HTTPS_FLAG in flags for flags in self.flags.values())
+
+    @property
+    def restarts(self) -> bool:
+        return bool(self.all_flags) or self.hold.is_needed or self.lacks_search
+
+
+def missing_lines(spec: JsonObject) -> ProxyLines:
+    """The lines for the proxy with this service spec. A setting that the user has changed stays."""
+    own = _flags_of(spec)
+    hold = missing_hold_lines(spec)
+    lacks_search = reads_swarm(spec) and may_search_outside(spec)
+    if not _is_like_stock(own):
+        return ProxyLines(hold, lacks_search)
+    has_log = any(flag.startswith("--accesslog") for flag in own)
+    metrics = () if _has_own_metrics(own) else METRICS_FLAGS
+    flags = {
+        "`skep stack logs` then shows the requests that fail": () if has_log else FAILED_REQUEST_FLAGS,
+        f"skep then counts failed requests, from the metrics at {METRICS_ADDRESS}": _unset(metrics, spec),
+        "for queries with `;`, POSTs on idle connections, and WebSockets": _unset((*REQUEST_FLAGS, HTTPS_FLAG), spec),
+    }
+    return ProxyLines(hold, lacks_search, flags, _missing_labels(object_at(spec, "Labels")), is_like_stock=True)
+
+
 def proxy_suggestions(swarm: SwarmData) -> Iterator[str]:
     """The lines for each Traefik that is set up like skep's. Other proxies of domains get the requirements."""
     has_domains = any(map(has_domain, swarm.services))
     for service in proxy_services(swarm):
-        own = [str(word).lower() for word in list_at(service.spec, "TaskTemplate", "ContainerSpec", "Args")]
-        takes_metrics = _is_like_stock(own) and not _has_own_metrics(own)
-        metrics = [flag for flag in METRICS_FLAGS if takes_metrics and flag.lower() not in own]
-        hold = missing_hold_lines(service.spec)
-        if _is_like_stock(own):
-            labels = _missing_labels(service)
-            log = () if any(flag.startswith("--accesslog") for flag in own) else FAILED_REQUEST_FLAGS
-            if metrics or log or labels or hold.is_needed:
-                yield "\n".join(_lines(service, metrics, log, labels, hold))
-        elif has_domains and hold.is_needed:
-            yield "\n".join(_hold_requirements(service, hold))
+        lines = missing_lines(service.spec)
+        if lines.is_like_stock and (lines.restarts or lines.labels):
+            yield "\n".join(_lines(service, lines))
+        elif has_domains and lines.restarts:
+            yield "\n".join(_hold_requirements(service, lines))
+        takes_metrics = lines.is_like_stock and not _has_own_metrics(_flags_of(service.spec))
         if has_domains and not (takes_metrics or _serves_counters(service)):
             yield f"skep cannot count the requests of {service.name}. {_REQUIREMENTS}"
+
+
+def _flags_of(spec: JsonObject) -> list[str]:
+    return [str(word).lower() for word in list_at(spec, "TaskTemplate", "ContainerSpec", "Args")]
+
+
+def _unset(flags: Iterable[str], spec: JsonObject) -> list[str]:
+    return [flag for flag in flags if not setting(spec, flag[2:].partition("=")[0])]
 
 
 def _is_like_stock(flags: list[str]) -> bool:
@@ -72,52 +127,53 @@ def _serves_counters(service: Service) -> bool:
     return counts_requests(service.spec) and any(f":{_PORT}" in str(word) for part in parts for word in part)
 
 
-def _missing_labels(service: Service) -> dict[str, str]:
-    """The labels to add. A value that the user has changed stays."""
-    written = {label.lower() for label in service.labels}
-    backends = [label.split(".")[3] for label in service.labels if label.lower().startswith("traefik.http.services.")]
+def _missing_labels(labels: Collection[str]) -> dict[str, str]:
+    written = {label.lower() for label in labels}
+    backends = [label.split(".")[3] for label in labels if label.lower().startswith("traefik.http.services.")]
     wanted = {ENABLE_LABEL: "true", **({} if backends else _UNUSED_PORT), **FALLBACK_LABELS}
     wanted[FALLBACK_SERVICE_LABEL] = min(backends, default=FALLBACK_ROUTER)
     return {label: value for label, value in wanted.items() if label.lower() not in written}
 
 
-def _lines(
-    service: Service, metrics: list[str], log: Sequence[str], labels: dict[str, str], hold: HoldLines
-) -> Iterator[str]:
+def _lines(service: Service, lines: ProxyLines) -> Iterator[str]:
     """An instruction, and then a part of a stack file."""
-    effect = "That restarts the proxy" if metrics or log or hold.is_needed else "That restarts nothing"
-    yield " ".join((f"Add these lines to {service.name} in its stack file, and deploy it. {effect}.", *hold.steps))
+    effect = "That restarts the proxy" if lines.restarts else "That restarts nothing"
+    update = f"In an installation, `skep add {service.labels.get(NAMESPACE_LABEL, 'proxy')} --update` writes them."
+    edit = f"Add these lines to {service.name} in its stack file, and deploy it. {effect}."
+    yield " ".join((edit, *_steps(lines), update))
     yield from _service_head(service)
-    if metrics or log or hold.flags:
+    if lines.all_flags:
         yield "    command:"
-    if log:
-        yield "      # `skep stack logs` then shows the requests that fail"
-        yield from flag_lines(log)
-    if metrics:
-        yield f"      # skep then counts failed requests, from the metrics at {METRICS_ADDRESS}"
-        yield from flag_lines(metrics)
-    if hold.flags:
-        yield f"      # for {_HOLD_GAINS}"
-        yield from flag_lines(hold.flags)
-    if labels:
+    for comment, flags in lines.all_flags.items():
+        yield f"      # {comment}"
+        yield from flag_lines(flags)
+    if lines.labels:
         yield "    deploy:"
         yield "      labels:  # a domain without a replica then answers 503 instead of 404"
-        yield from label_lines(labels)
-    yield from _docker_lines(hold)
+        yield from label_lines(lines.labels)
+    yield from _docker_lines(lines)
 
 
-def _hold_requirements(service: Service, hold: HoldLines) -> Iterator[str]:
+def _steps(lines: ProxyLines) -> Iterator[str]:
+    yield from lines.hold.steps
+    if lines.needs_transports and not lines.hold.configs:
+        yield f"Replace the content of the config {TRANSPORTS_CONFIG}, or all domains will be down."
+
+
+def _hold_requirements(service: Service, lines: ProxyLines) -> Iterator[str]:
     """The advice for another proxy. It has no lines of flags, since those would turn Traefik's variables off."""
-    sentences = [f"{service.name} lacks the settings for {_HOLD_GAINS}. They restart the proxy."]
+    hold = lines.hold
+    gains = _HOLD_GAINS if hold.is_needed else "logins that never ask a host outside the Swarm"
+    sentences = [f"{service.name} lacks the settings for {gains}. They restart the proxy."]
     if hold.flags:
         sentences.append(f"They take a Traefik with these flags, or their variables: {' '.join(hold.flags)}.")
-    lines = list(_docker_lines(hold))
-    if lines:
+    added = list(_docker_lines(lines))
+    if added:
         sentences.append("Add these lines to its stack file.")
     yield " ".join((*sentences, *hold.steps))
-    if lines:
+    if added:
         yield from _service_head(service)
-        yield from lines
+        yield from added
 
 
 def _service_head(service: Service) -> list[str]:
@@ -125,12 +181,16 @@ def _service_head(service: Service) -> list[str]:
     return ["services:", f"  {service.name.removeprefix(f'{stack}_')}:"]
 
 
-def _docker_lines(hold: HoldLines) -> Iterator[str]:
+def _docker_lines(lines: ProxyLines) -> Iterator[str]:
     """The service's last keys, and then the file's `configs`."""
+    hold = lines.hold
     if hold.dns_option:
         yield f'    dns_opt: ["{hold.dns_option}"]  # a waiting request never goes to a namesake outside the Swarm'
+    if lines.lacks_search:
+        yield f'    dns_search: ["{NO_SEARCH_DOMAIN}"]  # a login never asks a namesake outside the Swarm'
     if hold.configs:
         yield "    configs:"
         yield from (f"      - {{source: {source}, target: {target}}}" for source, target in hold.configs)
+    if lines.needs_transports:
         yield "configs:"
         yield from transports_lines()

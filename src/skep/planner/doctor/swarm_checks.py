@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from skep.model.doctor import Check, CheckResult, Finding
 from skep.model.engine import Node
-from skep.model.hosts import loses_names
+from skep.model.hosts import cuts_open_requests, loses_names
 from skep.model.nodes import serves
 from skep.planner.doctor.node_checks import on_node
 from skep.planner.explain.object_problems import listing
@@ -56,6 +56,8 @@ def _forgetful(nodes: Sequence[Node]) -> Iterator[Finding]:
     names = sorted(node.name for node in nodes if node.state == "ready" and loses_names(node.engine_version))
     if names and len(nodes) > 1:
         detail = f"after a short link failure, the Engine of {listing(names)} can lose the names of running services"
+        if any(cuts_open_requests(node.engine_version) for node in nodes):
+            detail += ". Before 29.1.5, it also cuts the requests that are open when a release stops their container"
         advice = (
             "upgrade Docker to 29.8 or newer. If the distribution lacks that, change to Docker's own packages, as in "
             "docs/hosts.md. To bring a name back, run `skep restart STACK SERVICE`"

@@ -10,18 +10,24 @@ so that release gets no hold, and visitors see errors for some seconds. Such a r
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.domains import router_name
+from skep.model.domains import router_name, split_domain
 from skep.model.engine import constraints_of, is_global
-from skep.model.holds import HOLD_LABEL
+from skep.model.holds import is_carrier
 from skep.model.json import JsonObject, number_at, object_at, value_at
-from skep.model.routers import has_health_check, router_labels
+from skep.model.routers import RANKS_ABOVE, has_health_check, router_labels
 from skep.model.service_update import replaces_tasks
 from skep.model.stack import ServiceOptions
-from skep.planner.holds.routers import priority_above, rules_of
+from skep.planner.holds.routers import rules_of
 from skep.planner.render.service_spec import modes_differ
 from skep.planner.stacks.routes import Reachable, may_match, priority_of, reachable
 from skep.planner.urls.proxies import is_proxy_spec
-from skep.planner.urls.proxy_abilities import has_transports, keeps_names_inside, reloads_quickly, setting
+from skep.planner.urls.proxy_abilities import (
+    has_transports,
+    keeps_names_inside,
+    reloads_quickly,
+    setting,
+    unreadable_files,
+)
 
 OPTED_OUT = "its file has `hold: false`"
 NEW_ROUTING = "its domains, port or middlewares change too"
@@ -71,7 +77,7 @@ def hold_obstacle(before: JsonObject, after: JsonObject, options: ServiceOptions
     before, after: the service's specs. `options` belong to `after`.
     others: the specs of all other services of the Swarm, with its proxies.
     """
-    services = [spec for spec in others if HOLD_LABEL not in object_at(spec, "Labels")]
+    services = [spec for spec in others if not is_carrier(object_at(spec, "Labels"))]
     service = str(after["Name"])
     reasons = (
         *_own_obstacles(before, after, options),
@@ -79,6 +85,12 @@ def hold_obstacle(before: JsonObject, after: JsonObject, options: ServiceOptions
         *(reason for spec in services for reason in _neighbour_obstacles(service, options, reachable(spec, {}))),
     )
     return next(iter(reasons), "")
+
+
+def may_route_to(text: str, service: str, options: ServiceOptions) -> bool:
+    """Whether one of Traefik's own files may have a router for the service. A hold would skip its middlewares."""
+    names = (router_name(service), *(split_domain(domain)[0] for domain in options.domains), "{{")
+    return "routers" in text.lower() and any(name in text.lower() for name in names)
 
 
 def _traefik_labels(spec: JsonObject) -> JsonObject:
@@ -113,6 +125,8 @@ def _proxy_obstacles(proxies: Sequence[JsonObject]) -> Iterator[str]:
     for proxy in proxies:
         if not (has_transports(proxy) and keeps_names_inside(proxy) and reloads_quickly(proxy)):
             yield f"the file of {proxy['Name']} lacks some lines, which `skep doctor` prints"
+        if paths := unreadable_files(proxy):
+            yield f"{proxy['Name']} may have routers in {paths[0]}, which skep cannot read unless it is a config"
         if setting(proxy, "providers.swarm.constraints"):  # it could take the hold of a service that it must not serve
             yield f"{proxy['Name']} chooses its services by constraints"
 
@@ -128,5 +142,5 @@ def _neighbour_obstacles(service: str, options: ServiceOptions, other: Reachable
             rival = f"the router {name} of {other.name}"
             if router.get("service", "").partition("@")[0] == router_name(service):
                 yield f"{rival} leads to it, and waiting requests would skip that router's middlewares"
-            elif len(rule) <= priority_of(router) <= priority_above(rule):
+            elif len(rule) <= priority_of(router) <= len(rule) + (RANKS_ABOVE if options.password else 1):
                 yield f"a hold could take requests from {rival}; give that router a higher priority"

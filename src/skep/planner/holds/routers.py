@@ -7,52 +7,64 @@ Each of the hold's routers has the rule of one of `shop_web`'s, a priority that 
 `shop_web.` in Docker's DNS. A middleware repeats the connection to that address until the new container listens.
 """
 
+from dataclasses import dataclass
+
 from skep.model.domains import PROXY_NETWORK, router_name
-from skep.model.holds import HOLD_HEADER, HOLD_LABEL, REQUESTS_MAX, hold_name, hold_router
+from skep.model.holds import HOLD_HEADER, HOLD_LABEL, carrier_spec, hold_name, hold_router
 from skep.model.json import JsonObject, object_at
 from skep.model.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT
-from skep.model.routers import ENABLE_LABEL, router_labels, routers_of
+from skep.model.routers import router_labels, routers_of
 from skep.model.stack import ServiceOptions
+from skep.planner.stacks.routes import priority_of, reachable
 
 CONTROLLER_LABEL = "skep.hold.controller"
 """The controller name of the skep that has created the hold. Another skep on the same Swarm leaves it alone."""
 
-ATTEMPTS = 84
-INTERVAL = "500ms"
-"""With `ATTEMPTS`, a request waits for about 70 s, or up to 140 s if its connections time out.
-
-Traefik's `retry.timeout` must never replace them. If it expires during a dial, an undelivered POST gets an empty 200.
-"""
-
-_IMAGE = "skep/hold:none"
-"""The service has no replica, so its image need not exist."""
-
 _NO_PROBE = "!HeaderRegexp(`User-Agent`, `^skep/`)"
 
-_ALL_VISITORS = "1000000"
-"""No request has passed this many proxies. So all get the same empty address, and are counted together."""
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """The way in which requests wait. Each dials once in an interval, so a longer queue needs a longer interval.
+
+    requests_max: the most requests for one domain that a proxy keeps open. It answers further ones with 429.
+    """
+
+    interval_s: float
+    requests_max: int
+
+    @property
+    def attempts(self) -> int:
+        """Traefik doubles the interval over these, so a request waits for about 70 s, unless its dials time out.
+
+        Its `retry.timeout` must never replace them. If that expires during a dial, an undelivered POST gets a 200.
+        """
+        return round(48 / self.interval_s) + 1
 
 
-def hold_spec(live: JsonObject, options: ServiceOptions, controller: str, token: str) -> JsonObject:
+QUIET = Pace(0.5, 500)
+LIVELY = Pace(1.5, 2000)
+BUSY = Pace(3.0, 5000)
+
+
+def pace_for(requests_per_s: float | None) -> Pace:
+    """The quickest pace whose cap has room for a minute of these requests, twice over. None is an unknown rate."""
+    rate = float("inf") if requests_per_s is None else requests_per_s
+    return next((pace for pace in (QUIET, LIVELY) if 2 * 60 * rate <= pace.requests_max), BUSY)
+
+
+def hold_spec(live: JsonObject, options: ServiceOptions, controller: str, token: str, pace: Pace) -> JsonObject:
     """The spec of the hold for the running service `live`. Its responses have `token` in `HOLD_HEADER`."""
     service = str(live["Name"])
     labels = {
         HOLD_LABEL: service,
         CONTROLLER_LABEL: controller,
-        ENABLE_LABEL: "true",
-        "traefik.swarm.lbswarm": "true",  # otherwise Traefik ignores a service without tasks
         **_own_middlewares(live),
         **_backend(service, options),
-        **_waiting(service, token),
+        **_waiting(service, token, pace),
         **_routers(service, options),
     }
-    return {
-        "Name": hold_name(service),
-        "Labels": labels,
-        "Mode": {"Replicated": {"Replicas": 0}},
-        "EndpointSpec": {"Mode": "vip"},  # Traefik ignores the service unless its spec names this default
-        "TaskTemplate": {"ContainerSpec": {"Image": _IMAGE}, "Networks": [{"Target": PROXY_NETWORK}]},
-    }
+    return carrier_spec(hold_name(service), labels, PROXY_NETWORK)
 
 
 def rules_of(service: str, options: ServiceOptions) -> dict[str, str]:
@@ -60,11 +72,6 @@ def rules_of(service: str, options: ServiceOptions) -> dict[str, str]:
     labels = router_labels(service, options)
     routers = routers_of(service, options)
     return {domain: labels[f"traefik.http.routers.{router}.rule"] for domain, router in routers.items()}
-
-
-def priority_above(rule: str) -> int:
-    """The priority of a hold's router. Traefik gives the domain's own router the length of its rule."""
-    return len(rule) + 1
 
 
 def _own_middlewares(live: JsonObject) -> dict[str, str]:
@@ -87,31 +94,32 @@ def _backend(service: str, options: ServiceOptions) -> dict[str, str]:
     }
 
 
-def _waiting(service: str, token: str) -> dict[str, str]:
-    """The middlewares that mark the responses, limit the open requests, and repeat the connections."""
+def _waiting(service: str, token: str, pace: Pace) -> dict[str, str]:
+    """The middlewares that mark the responses, limit the open requests, and repeat the connections.
+
+    The limit counts by the header `Upgrade`. So WebSockets, which stay open, take no place of another request.
+    """
     prefix = f"traefik.http.middlewares.{hold_router(router_name(service))}"
     return {
         f"{prefix}-mark.headers.customResponseHeaders.{HOLD_HEADER}": token,
-        f"{prefix}-cap.inFlightReq.amount": str(REQUESTS_MAX),
-        f"{prefix}-cap.inFlightReq.sourceCriterion.ipStrategy.depth": _ALL_VISITORS,
-        f"{prefix}-wait.retry.attempts": str(ATTEMPTS),
-        f"{prefix}-wait.retry.initialInterval": INTERVAL,
+        f"{prefix}-cap.inFlightReq.amount": str(pace.requests_max),
+        f"{prefix}-cap.inFlightReq.sourceCriterion.requestHeaderName": "Upgrade",
+        f"{prefix}-wait.retry.attempts": str(pace.attempts),
+        f"{prefix}-wait.retry.initialInterval": f"{pace.interval_s * 1000:.0f}ms",
     }
 
 
 def _routers(service: str, options: ServiceOptions) -> dict[str, str]:
-    """A router for each name. The user's middlewares come before the cap, so that strangers cannot fill it."""
+    """A copy of each generated router. Its cap replaces the last middleware, so that strangers cannot fill that."""
     own = router_name(service)
     held = hold_router(own)
-    marks = (f"{own}-mark", f"{held}-mark")
-    waiting = (*marks, *options.middlewares, f"{held}-cap", f"{held}-wait")
-    redirecting = (*marks, f"{own}-redirect")
-    routers = routers_of(service, options)
+    replacements = {f"{own}-mark": f"{own}-mark,{held}-mark", f"{own}-retry": f"{held}-cap,{held}-wait"}
     labels = {}
-    for domain, rule in rules_of(service, options).items():
-        router = f"traefik.http.routers.{hold_router(routers[domain])}"
-        labels[f"{router}.rule"] = f"{rule} && {_NO_PROBE}"
-        labels[f"{router}.priority"] = str(priority_above(rule))
+    for name, settings in reachable({"Labels": router_labels(service, options)}, {}).routers.items():
+        router = f"traefik.http.routers.{hold_router(name)}"
+        middlewares = settings["middlewares"].split(",")
+        labels[f"{router}.rule"] = f"{settings['rule']} && {_NO_PROBE}"
+        labels[f"{router}.priority"] = str(priority_of(settings) + 1)
         labels[f"{router}.service"] = held
-        labels[f"{router}.middlewares"] = ",".join(redirecting if domain in options.redirects else waiting)
+        labels[f"{router}.middlewares"] = ",".join(replacements.get(one, one) for one in middlewares)
     return labels

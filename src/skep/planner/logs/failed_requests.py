@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from skep.model.holds import hold_router
+from skep.model.holds import CLOSED_ROUTER_PREFIX, hold_router
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
 from skep.planner.urls.proxies import is_proxy_spec
@@ -52,7 +52,9 @@ def request_text(line: str, routes: Routes) -> str:
         return ""
     router = str(fields.get("RouterName", "")).partition("@")[0]
     host = str(fields.get("RequestHost", ""))
-    has_no_replica = router == FALLBACK_ROUTER and host.lower() in routes.hosts
+    has_no_replica = (
+        router == FALLBACK_ROUTER or router.startswith(CLOSED_ROUTER_PREFIX)
+    ) and host.lower() in routes.hosts
     if not (router in routes.routers or has_no_replica):
         return ""
     path = str(fields.get("RequestPath", "")).partition("?")[0]

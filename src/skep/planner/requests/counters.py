@@ -16,6 +16,7 @@ from skep.model.holds import hold_router
 from skep.model.json import JsonObject, list_at
 from skep.model.proxy_settings import METRICS_ADDRESS
 from skep.model.requests import SLOW_S
+from skep.model.routers import login_routers
 
 COUNTERS_COMMAND = ("wget", "-q", "-Y", "off", "-O", "-", f"http://{METRICS_ADDRESS}/metrics")
 """`-Y off` ignores the container's `http_proxy`, because BusyBox does not know `no_proxy`."""
@@ -171,7 +172,9 @@ def added(first: Counters, second: Counters) -> Counters:
 
 def of_domain(router: str, proxies: Sequence[Counters]) -> Counts:
     """The sum for the domain with this router, with and without a hold. Outside one, 429 is the user's own limit."""
-    return replace(through(router, proxies), over_cap=0) + through(hold_router(router), proxies)
+    routers = (router, *login_routers(router))
+    own = sum((through(name, proxies) for name in routers), NO_REQUESTS)
+    return sum((through(hold_router(name), proxies) for name in routers), replace(own, over_cap=0))
 
 
 def through(router: str, proxies: Iterable[Counters]) -> Counts:

@@ -13,13 +13,14 @@ from skep.model.domains import (
     split_domain,
 )
 from skep.model.errors import Fault
-from skep.model.json import list_at, object_at, value_at
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.passwords import PORT_BESIDE_PASSWORD
 from skep.model.remarks import Remark
-from skep.model.routers import implied_labels, router_labels
+from skep.model.routers import implied_labels, password_label, router_labels
 from skep.model.stack import ServiceOptions, StackService
 from skep.model.views import FieldView
 from skep.planner.explain.object_problems import listing
-from skep.planner.stacks.routes import Definition, Reachable
+from skep.planner.stacks.routes import Definition, Reachable, reachable
 
 NO_PROXY = (
     f"needs a proxy on the network {PROXY_NETWORK}, but no stack defines that network, and none exists. Deploy the "
@@ -45,8 +46,8 @@ def router_faults(service: StackService) -> Iterator[Fault]:
     if not options.domains:
         if options.port or options.middlewares or options.redirects:
             yield Fault("is missing, but the service has a port, middlewares or redirects for it", domain_path(service))
-        elif options.sticky or options.scheme != "http":
-            yield Fault("is missing, but the service has `sticky` or a `scheme` for it", domain_path(service))
+        elif options.sticky or options.scheme != "http" or options.password:
+            yield Fault("is missing, but the service has `sticky`, a `scheme` or a `password`", domain_path(service))
     elif both := sorted({*options.domains} & {*options.redirects}):
         yield Fault("repeats a name of `domain`", domain_path(service, both[0]))
     elif options.redirects and any(map(has_path, options.domains)):
@@ -56,14 +57,38 @@ def router_faults(service: StackService) -> Iterator[Fault]:
     elif not (options.port and _is_routed(service) and PROXY_NETWORK in networks):
         message = "lacks its port, labels or network in the service's spec. Deploy from the stack file"
         yield Fault(message, domain_path(service))
+    elif options.password and list_at(service.body, "EndpointSpec", "Ports"):
+        yield Fault(PORT_BESIDE_PASSWORD, _password_path(service))
+
+
+def _password_path(service: StackService) -> str:
+    return f"services.{service.name}.x-skep.password"
+
+
+def password_faults(services: Sequence[StackService], specs: Sequence[JsonObject]) -> Iterator[Fault]:
+    """Find the services whose password differs from that of another service of their name.
+
+    `specs` are those of all services after the deploy. A page of one service could not load the files of the other.
+    """
+    passwords = {spec["Name"]: value_at(spec, "Labels", password_label(str(spec["Name"]))) for spec in specs}
+    if not any(passwords.values()):
+        return
+    hosts = {spec["Name"]: {split_domain(route.domain)[0] for route in reachable(spec, {}).routes} for spec in specs}
+    for service in services:
+        name = service.body["Name"]
+        for other in (other for other in hosts if passwords[other] != passwords[name]):
+            if shared := sorted(hosts[name] & hosts[other]):
+                message = f"must equal that of {other}, because both serve {shared[0]}"
+                yield Fault(f"{message}. To change it, deploy both in one command", _password_path(service))
+                break
 
 
 def without_lost_domains(service: StackService) -> StackService:
     """The service without its domains, if its spec lacks their labels. Another tool's deploy ignores `x-skep`."""
     if _is_routed(service):
         return service
-    options = replace(service.options, domains=(), redirects=(), port=0, middlewares=(), sticky=False, scheme="http")
-    return replace(service, options=options)
+    options = replace(service.options, domains=(), redirects=(), port=0, middlewares=(), password="")
+    return replace(service, options=replace(options, sticky=False, scheme="http"))
 
 
 def _is_routed(service: StackService) -> bool:

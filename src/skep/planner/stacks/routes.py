@@ -82,7 +82,9 @@ def reachable(body: JsonObject, network_names: Mapping[str, str]) -> Reachable:
     name = str(body.get("Name"))
     labels = {label: str(value) for label, value in object_at(body, "Labels").items()}
     definitions = _definitions(labels)
-    routes = tuple(dict.fromkeys(route for router in _http_routers(definitions).values() for route in _routes(router)))
+    routes = tuple(
+        dict.fromkeys(route for router in _http_routers(definitions).values() for route in routes_in(router))
+    )
     hostname = str(value_at(body, "TaskTemplate", "ContainerSpec", "Hostname") or "").lower()
     fixed_names = (name, hostname) if hostname and "{{" not in hostname else (name,)
     names = {}
@@ -112,7 +114,7 @@ def priority_of(router: Mapping[str, str]) -> int:
 def may_match(router: Mapping[str, str], domain: str) -> bool:
     """Whether a router could take some requests for the domain. A rule that names no host could take any."""
     for alternative in _alternatives(router.get("rule", "")):
-        routes = [route.domain for route in _routes({"rule": alternative})]
+        routes = [route.domain for route in routes_in({"rule": alternative})]
         if not routes or any(_overlap(domain, other) for other in routes):
             return True
     return False
@@ -140,7 +142,8 @@ def _definitions(labels: Mapping[str, str]) -> dict[Definition, dict[str, str]]:
     return found
 
 
-def _routes(router: Mapping[str, str]) -> Iterator[Route]:
+def routes_in(router: Mapping[str, str]) -> Iterator[Route]:
+    """The routes in a router's rule. An alternative that names no host has none."""
     entry_points = frozenset(router.get("entrypoints", "").replace(",", " ").split())
     for alternative in _alternatives(router.get("rule", "")):
         path, condition = _path_or_condition(_HOST.sub("", alternative))

@@ -41,6 +41,18 @@ def keeps_names_inside(spec: JsonObject) -> bool:
     return bool(dots) and dots[-1] > 0
 
 
+def reads_swarm(spec: JsonObject) -> bool:
+    """Whether the proxy is a Traefik whose flags or variables turn its provider for Swarm on."""
+    container = value_at(spec, "TaskTemplate", "ContainerSpec")
+    words = (str(word).lower() for key in ("Command", "Args", "Env") for word in list_at(container, key))
+    return any("--providers.swarm" in word or word.startswith("traefik_providers_swarm") for word in words)
+
+
+def may_search_outside(spec: JsonObject) -> bool:
+    """Whether the proxy adds its host's search domains to the name of a service that has no container."""
+    return not list_at(spec, "TaskTemplate", "ContainerSpec", "DNSConfig", "Search")
+
+
 def reads_only_transports(spec: JsonObject) -> bool:
     """Whether skep's transports are the only file that is mounted for the proxy to read."""
     return _read_names(spec) == [TRANSPORTS_NAME]
@@ -72,19 +84,35 @@ def container_path(*parts: object) -> str:
     return posixpath.normpath(posixpath.join("/", *map(str, parts)))
 
 
-def _mounted_paths(spec: JsonObject) -> list[str]:
-    """The places of the service's configs, secrets and mounts in its containers."""
+def read_configs(spec: JsonObject) -> list[str]:
+    """The names of the configs that the proxy reads as its own files."""
+    return [config for config in _read_files(spec).values() if config]
+
+
+def unreadable_files(spec: JsonObject) -> list[str]:
+    """The paths of the secrets and mounts that the proxy reads as its own files."""
+    return [path for path, config in _read_files(spec).items() if not config]
+
+
+def _mounted_paths(spec: JsonObject) -> dict[str, str]:
+    """The places of the service's configs, secrets and mounts in its containers, each with its config's name or ""."""
     container = value_at(spec, "TaskTemplate", "ContainerSpec")
-    configs = [container_path(value_at(one, "File", "Name")) for one in list_at(container, "Configs")]
     secrets = [container_path("/run/secrets", value_at(one, "File", "Name")) for one in list_at(container, "Secrets")]
     mounts = [container_path(value_at(one, "Target")) for one in list_at(container, "Mounts")]
-    return configs + secrets + mounts
+    configs = {
+        container_path(value_at(one, "File", "Name")): str(value_at(one, "ConfigName"))
+        for one in list_at(container, "Configs")
+    }
+    return configs | dict.fromkeys((*secrets, *mounts), "")
+
+
+def _read_files(spec: JsonObject) -> dict[str, str]:
+    """The `_mounted_paths` that Traefik's file provider reads. It prefers a folder to a file."""
+    source = setting(spec, FOLDER) or setting(spec, FILE)
+    read = container_path(source)
+    mounted = _mounted_paths(spec).items() if source else ()
+    return {path: config for path, config in mounted if is_within(path, read) or is_within(read, path)}
 
 
 def _read_names(spec: JsonObject) -> list[str]:
-    """The names of the mounted files and folders that Traefik's file provider reads. It prefers a folder to a file."""
-    source = setting(spec, FOLDER) or setting(spec, FILE)
-    if not source:
-        return []
-    read = container_path(source)
-    return [posixpath.basename(path) for path in _mounted_paths(spec) if is_within(path, read) or is_within(read, path)]
+    return [posixpath.basename(path) for path in _read_files(spec)]

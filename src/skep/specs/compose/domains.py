@@ -6,6 +6,7 @@ from typing import get_args
 from skep.model.domains import MERGE_ADVICE, PROXY_NETWORK, REDIRECT_BESIDE_PATH, has_path
 from skep.model.folder import GENERATED_FILE
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.passwords import PORT_BESIDE_PASSWORD, password_digest
 from skep.model.routers import (
     DEFAULT_LABELS,
     ENABLE_LABEL,
@@ -20,7 +21,7 @@ from skep.specs.compose.bodies import Namespace, has_job_mode
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Context, Section, choice, list_of, scalar, text
 from skep.specs.compose.yaml_tree import Node
-from skep.specs.domains import domain_name, domain_with_path, middleware_fault
+from skep.specs.domains import domain_name, domain_with_path, middleware_fault, password_fault
 
 PORT_MAX = 65535
 
@@ -55,11 +56,20 @@ def _middleware(node: Node, place: Place, context: Context) -> str:
     return name
 
 
+def _password(node: Node, place: Place, context: Context) -> str:
+    """The digest of a password."""
+    password = text(node, place, context)
+    if message := password_fault(password):
+        raise ValueError(message)
+    return password_digest(password)
+
+
 KEYS = {
     "domain": _domains,
     "redirect": _names,
     "port": scalar(lambda written: scalars.integer(written, 1, PORT_MAX)),
     "middlewares": list_of(_middleware, or_single=True),
+    "password": _password,
     "request_alerts": scalar(scalars.boolean),
     "hold": scalar(scalars.boolean),
     "sticky": scalar(scalars.boolean),
@@ -90,6 +100,8 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
         report.error(own.at("redirect"), "repeats a name of `domain`; keep each name in only one of the two")
     elif own.get("redirect") and any(map(has_path, own.get("domain", ()))):
         report.error(own.at("redirect"), REDIRECT_BESIDE_PATH)
+    if "password" in own.places and list_at(body, "EndpointSpec", "Ports"):
+        report.error(own.at("password"), PORT_BESIDE_PASSWORD)
     _check_labels(service, report)
     return replace(
         options,
@@ -101,6 +113,7 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
         hold=own.get("hold", True),
         sticky=own.get("sticky", False),
         scheme=own.get("scheme") or "http",
+        password=own.get("password", ""),
     )
 
 

@@ -249,6 +249,8 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
             if key in fields:
                 if child.value is not None or child.tag == RESET:
                     context.read_into(section, key, fields[key], child)
+                elif key == "password" and place.path.endswith(EXTENSION):
+                    report.error(place.child(key, child.line), "has no value, which would leave the site open")
                 elif key in _PROTECTING and place.path.endswith(EXTENSION):
                     report.warn(place.child(key, child.line), "ignored: it has no value, so it backs nothing up")
             elif key == EXTENSION:

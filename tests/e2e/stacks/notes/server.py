@@ -22,7 +22,7 @@ CHUNK_SIZE = 1 << 20
 
 
 class Server(ThreadingHTTPServer):
-    request_queue_size = 1024
+    request_queue_size = 4096
 
     def __init__(self, release: str) -> None:
         self.release = release
@@ -55,8 +55,21 @@ class Handler(BaseHTTPRequestHandler):
     server: Server
 
     def do_GET(self) -> None:
+        if self.headers["Upgrade"]:
+            self.upgrade()
+            return
         with self.server.serving(self):
             self.answer(digest="")
+
+    def upgrade(self) -> None:
+        """Accept a WebSocket, and keep it until one side ends. It carries no message."""
+        self.send_response_only(101)
+        for name in ("Upgrade", "X-Forwarded-Proto"):
+            self.send_header(name, self.headers[name])
+        self.send_header("Connection", "Upgrade")
+        self.end_headers()
+        self.rfile.read()
+        self.close_connection = True
 
     def do_POST(self) -> None:
         with self.server.serving(self):
@@ -80,7 +93,9 @@ class Handler(BaseHTTPRequestHandler):
     def answer(self, digest: str) -> None:
         listening_s = time.monotonic() - self.server.listening_since_s
         body = json.dumps({"release": self.server.release, "digest": digest, "listening_s": listening_s}).encode()
-        self.send_response_only(200)
+        self.send_response_only(500 if self.server.release == "failing" else 200)
+        self.send_header("X-Target", self.path)
+        self.send_header("X-Authorization", self.headers["Authorization"] or "none")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

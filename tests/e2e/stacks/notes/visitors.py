@@ -20,7 +20,7 @@ from skep.model.holds import HOLD_HEADER
 from tests.e2e.stacks.notes.application import DOMAIN, OFFICE, PASSWORD, STREET, Notes
 from tests.e2e.waiting import WITHIN_S
 
-THREADS_MAX = 2000
+THREADS_MAX = 10_000
 TRANSIT_S = 1.0
 """The allowance for a response's way from the application to its visitor."""
 
@@ -85,19 +85,28 @@ def _browser(root: str) -> ssl.SSLContext:
     return ssl.create_default_context(cadata=root)
 
 
+def connect(root: str, proxy: str, domain: str = DOMAIN, source: str = STREET) -> http.client.HTTPConnection:
+    """A new connection over TLS. The thread must be in the visitors' network."""
+    client = http.client.HTTPConnection(domain)
+    plain = socket.create_connection((proxy, 443), WITHIN_S, (source, 0))
+    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
+    client.sock = _browser(root).wrap_socket(plain, server_hostname=domain)
+    return client
+
+
+def login(user: str = "ann", password: str = PASSWORD) -> dict[str, str]:
+    return {"Authorization": f"Basic {base64.b64encode(f'{user}:{password}'.encode()).decode()}"}
+
+
 def visit(root: str, proxy: str, kind: Kind, body: bytes = b"") -> Visit:
     """Send one request on a new connection. The thread must be in the visitors' network."""
     path = f"{kind.folder}/{uuid.uuid4().hex}"
     body = body or (path.encode() if kind.method == "POST" else b"")
     digest = hashlib.sha256(body).hexdigest()
-    login = base64.b64encode(f"ann:{PASSWORD}".encode()).decode()
-    headers = {"Authorization": f"Basic {login}"} if kind.has_password else {}
+    headers = login() if kind.has_password else {}
     began_s = time.monotonic()
     try:
-        with closing(http.client.HTTPConnection(kind.domain)) as client:
-            client.sock = socket.create_connection((proxy, 443), WITHIN_S, (kind.source, 0))
-            client.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-            client.sock = _browser(root).wrap_socket(client.sock, server_hostname=kind.domain)
+        with closing(connect(root, proxy, kind.domain, kind.source)) as client:
             client.request(kind.method, path, body or None, headers)
             response = client.getresponse()
             outcome = response.status, response.read().decode(), HOLD_HEADER in response.headers
@@ -150,3 +159,42 @@ def visiting(notes: Notes, each_second: Sequence[Kind] = EACH_SECOND) -> Iterato
         finally:
             ended.set()
             sending.result()
+
+
+UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket"}
+
+
+@contextmanager
+def open_websockets(notes: Notes, count: int) -> Iterator[list[int]]:
+    """Keep WebSockets open throughout the block, each reconnecting at once. Yields the statuses of all attempts."""
+    statuses: list[int] = []
+    ended = threading.Event()
+
+    def keep_open() -> None:
+        while not ended.is_set():
+            with notes.engine.network(), closing(connect(notes.root, notes.proxies[0])) as client:
+                client.request("GET", "/socket", headers=login() | UPGRADE)
+                statuses.append(status := client.getresponse().status)
+                while status == 101 and not (ended.is_set() or _is_closed(client)):
+                    pass
+            ended.wait(0 if status == 101 else 1)
+
+    with ThreadPoolExecutor(count) as threads:
+        sockets = [threads.submit(keep_open) for _ in range(count)]
+        try:
+            yield statuses
+        finally:
+            ended.set()
+    for one in sockets:
+        one.result()
+
+
+def _is_closed(client: http.client.HTTPConnection) -> bool:
+    """Wait up to a second for the other side to close."""
+    client.sock.settimeout(1)
+    try:
+        return not client.sock.recv(1)
+    except TimeoutError:
+        return False
+    except OSError:
+        return True
