@@ -82,6 +82,7 @@ class ServiceOptions:
     scheme: the protocol that the container speaks on `port`.
     unsaved_paths: the paths in its containers whose data skep need not save, such as the target of a host folder.
     password: the `password_digest` of the login before its domains. It is hidden like a variable.
+    public_ports: the containers' ports that would be private without their written `mode: ingress`.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -120,6 +121,7 @@ class ServiceOptions:
     scheme: Scheme = "http"
     unsaved_paths: tuple[str, ...] = ()
     password: str = field(default="", repr=False)
+    public_ports: tuple[int, ...] = ()
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -65,7 +65,7 @@ def options_document(options: ServiceOptions) -> JsonObject:
 
 
 def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = None) -> dict[str, str]:
-    """A service's settings for backups, and its password, for plans and histories. `hide` replaces the secret ones."""
+    """A service's settings for backups, ports and its password, for plans and histories. `hide` replaces secrets."""
     shown = {f"While.{volume}": str(while_) for volume, while_ in options.whiles}
     if options.database:
         shown["Database"] = options.database
@@ -73,6 +73,8 @@ def set_settings(options: ServiceOptions, hide: Callable[[str], str] | None = No
         shown["Unsaved"] = options.unsaved
     if options.unsaved_paths:
         shown["UnsavedPaths"] = ", ".join(options.unsaved_paths)
+    if options.public_ports:
+        shown["PublicPorts"] = ", ".join(map(str, options.public_ports))
     if options.dump_of:
         shown["DumpOf"] = options.dump_of
     hidden = options.commands | ({"Password": options.password} if options.password else {})

@@ -49,6 +49,7 @@ _FIELDS = {
     "networks": ("Networks",),
     "pid": ("PidMode",),
     "ports": ("Ports",),
+    "ports.mode": ("PublicPorts",),
     "privileged": ("Privileged",),
     "read_only": ("ReadOnly",),
     "secrets": ("Secrets",),

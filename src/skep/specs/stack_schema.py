@@ -98,6 +98,7 @@ class OptionsPart(Properties):
     scheme: Scheme = "http"
     unsaved_paths: tuple[str, ...] = ()
     password: Annotated[str, validated_by(digest_fault)] = ""
+    public_ports: tuple[int, ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

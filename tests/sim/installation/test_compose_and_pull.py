@@ -6,6 +6,9 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.model.views import Caller
+from tests.sim.stack_files import request
+from tests.sim.stacks.test_private_ports import REBUILD
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, assert_no_work, laptop
 
 __all__ = ["laptop"]
@@ -104,7 +107,10 @@ def test_doctor_reports_a_port_on_loopback_until_it_is_closed(laptop: Laptop) ->
 
     web = {"image": "web:1", "ports": ["127.0.0.1:5433:5432", "80:80"]}
     laptop.write("shop", web=web)
-    assert laptop.install() == DEPLOYED
+    with pytest.raises(CommandError, match="would open port 5433 of web to everybody"):
+        laptop.install()
+    laptop.run(laptop.project.core.commands.apply(request(laptop.read()[0].spec), Caller("ann"), REBUILD))
+    laptop.run(laptop.project.settle())
     listed, detail = findings()
     assert listed == "open to everybody who can reach the hosts: 80, 5433 of shop_web"
     assert detail.endswith("although the stack file names one: port 5433 of shop_web (127.0.0.1)")

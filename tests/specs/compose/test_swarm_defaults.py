@@ -362,3 +362,53 @@ def test_a_file_overrides_a_service_that_it_includes() -> None:
     assert rendered["Env"] == ["A=2", "B=written", "C=1"]
     with pytest.raises(InvalidError, match="is also defined"):
         read({}, files, top={"include": ["base.yaml", "rival.yaml"]})
+
+
+# --- Private ports
+
+BY_HAND: Mapping[str, Any] = {"top": {"x-skep": {}}}
+POSTGRES = {"image": "postgres:17"}
+
+
+def long_form(target: int, **keys: object) -> dict[str, object]:
+    return {"target": target, "published": target, **keys}
+
+
+@pytest.mark.parametrize(
+    ("web", "kind", "harm"),
+    [
+        ({"ports": ["127.0.0.1:81:80"]}, BY_HAND, "ignores the address"),
+        ({"ports": ["10.0.0.2::80"]}, BY_HAND, "ignores the address"),
+        ({"ports": [long_form(80, mode="host", host_ip="::1")]}, BY_HAND, "ignores the address"),
+        ({"ports": ["127.0.0.1:81:80", "127.0.0.1:81:82"]}, BY_HAND, "ignores the address"),
+        ({**POSTGRES, "ports": ["6000:6000"]}, BY_HAND, "exposes a database"),
+        ({**POSTGRES, "ports": [long_form(5432)]}, BY_HAND, "exposes a database"),
+        ({**POSTGRES, "ports": ["5432"]}, {"defaults": OLD_DEFAULTS}, "exposes a database"),
+        ({**POSTGRES, "ports": ["5432:5432"]}, {"top": PROXY}, "exposes a database"),
+        ({"image": "memcached", "ports": ["11211:11211/udp"]}, {}, "exposes a database"),
+        ({"ports": ["15432:5432"]}, {}, "exposes a database"),
+        ({"ports": ["25:2525"]}, {}, "open relay"),
+        ({"ports": ["2587:587"]}, BY_HAND, "open relay"),
+    ],
+)
+def test_a_private_port_is_refused_in_every_kind_of_stack(web: Mapping[str, Any], kind: Any, harm: str) -> None:
+    spec = read(web, **kind).spec
+    [fault] = faults_on_new_swarm(spec, [spec])
+    assert (fault.path, harm in fault.message) == ("services.web.ports", True)
+
+
+@pytest.mark.parametrize(
+    ("web", "kind", "noted"),
+    [
+        ({"ports": ["222:22", "0.0.0.0:81:80", long_form(53, mode="ingress")]}, BY_HAND, ()),
+        ({"ports": [long_form(25, mode="host")]}, BY_HAND, ()),
+        ({**POSTGRES, "ports": ["5432:5432", "127.0.0.1:1:1"]}, {}, ()),
+        ({**POSTGRES, "ports": [long_form(5432, mode="ingress")]}, {}, ()),
+        ({**POSTGRES, "ports": [long_form(5432, mode="ingress")]}, BY_HAND, (5432,)),
+        ({"ports": [long_form(25, mode="ingress"), long_form(22, mode="ingress")]}, {}, (25,)),
+    ],
+)
+def test_a_public_port_passes_and_is_noted_only_if_it_must_be(web: Any, kind: Any, noted: tuple[int, ...]) -> None:
+    spec = read(web, **kind).spec
+    assert not [*faults_on_new_swarm(spec, [spec])]
+    assert spec.contents.services[0].options.public_ports == noted

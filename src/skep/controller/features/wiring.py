@@ -15,6 +15,7 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.features.doctor import DoctorFeature
 from skep.controller.features.drains import DrainFeature
+from skep.controller.features.exposure import ExposureFeature
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
@@ -53,6 +54,7 @@ class Features:
     builds: BuildFeature
     charts: ChartFeature
     unsaved: UnsavedFeature
+    exposure: ExposureFeature
 
     def in_start_order(self) -> list[Feature]:
         """The features that have background work. The seeds of the simulation depend on this order."""
@@ -71,6 +73,7 @@ class Features:
             self.builds,
             self.charts,
             self.unsaved,
+            self.exposure,
         )
         return [feature for feature in features if feature]
 
@@ -116,6 +119,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         builds,
         ChartFeature(core),
         UnsavedFeature(core, urls.holds),
+        ExposureFeature(core),
     )
     _connect(features)
     return features

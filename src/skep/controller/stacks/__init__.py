@@ -25,4 +25,5 @@ The reconcile, in `reconciler.py`, with the decisions of `planner/stacks/deploy.
 
 `views.py` builds the status. `changed_volumes.py` finds volumes that keep old settings, `service_changes.py` deploys a
 new tag or count without the files, and `deliveries.py` remembers which files an installation last sent.
+`open_ports.py` reports the private ports that stacks have open.
 """

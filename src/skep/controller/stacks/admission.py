@@ -32,6 +32,7 @@ from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_network, references
 from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
+from skep.planner.stacks.private_ports import private_port_faults, private_ports_of
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 
@@ -62,17 +63,21 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
         yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
 
 
-def host_folder_faults(survey: StackSurvey) -> Iterator[Fault]:
-    """Refuse the new host folders that the stack's backups would lack. No rebuild or rollback calls this.
+def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Refuse new host folders that the backups would lack, and new private ports. No rebuild or rollback calls this.
 
     Those of a removed stack are not new, since it must be deployed again for a restore.
     """
-    if not survey.spec.contents.policies:
-        return
     before = survey.before
-    stored = workloads_of(stack_of(before.spec), "") if before and not before.fault else ()
-    earlier = [*stored, *survey.deployed(), *survey.unmanaged()]
-    yield from _lasting(folder_faults(survey.workloads, earlier, has_paths=survey.site.is_installed))
+    contents = survey.spec.contents
+    stored = stack_of(before.spec) if before and not before.fault else None
+    earlier = [*(workloads_of(stored, "") if stored else ()), *survey.deployed()]
+    if contents.policies:
+        running = [*earlier, *survey.unmanaged()]
+        yield from _lasting(folder_faults(survey.workloads, running, has_paths=survey.site.is_installed))
+    if survey.cluster.kind is ClusterKind.SWARM and (wanted := private_ports_of(survey.workloads, contents)):
+        known = private_ports_of(earlier, stored.contents) if stored else ()
+        yield from _lasting(private_port_faults(survey.spec.name, wanted, known, survey.unmanaged()))
 
 
 def skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:

@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.admission import (
-    host_folder_faults,
     skipped_guard_faults,
     stack_faults,
     swarm_service_faults,
+    undecided_faults,
 )
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
@@ -41,7 +41,7 @@ def faults_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec]) -> Iterato
     """
     survey = _survey(spec, folder)
     yield from stack_faults(survey, adopt=False)
-    yield from host_folder_faults(survey)
+    yield from undecided_faults(survey)
     yield from skipped_guard_faults(survey)
     yield from _data_faults(survey)
     routed = [service for service in spec.contents.services if service.options.domains]

@@ -199,12 +199,13 @@ def kept_job_warnings(survey: StackSurvey, services: Sequence[ServicePlanView]) 
 
 
 def _with_current_guards(contents: StackContents, current: StackSpec, fills: Sequence[Fill]) -> StackContents:
-    """Give the restored services their newest `unsaved`, and the volumes into which their files have moved."""
+    """Give the restored services their newest `unsaved` and public ports, and the volumes that their files moved to."""
     newest = {service.name: service for service in current.contents.services}
     services = []
     for service in contents.services:
         now = newest.get(service.name, service)
         options = replace(service.options, unsaved=now.options.unsaved, unsaved_paths=now.options.unsaved_paths)
+        options = replace(options, public_ports=tuple(sorted({*options.public_ports, *now.options.public_ports})))
         body = with_mounts(service.body, filled_mounts(f"{current.name}_{service.name}", now.body, fills))
         services.append(replace(service, body=body, options=options))
     return replace(contents, services=tuple(services))

@@ -1,15 +1,19 @@
-"""Leaves out the ports of a Compose file that were not meant for the internet.
+"""Leaves out the ports of a Compose file that were not meant for the internet, and notes those that are.
 
 A Swarm opens a port on every address of every host, and a firewall such as ufw does not close it.
 """
 
+from dataclasses import replace
 from ipaddress import ip_address
 
 from skep.model.database_images import is_data_store
 from skep.model.domains import PROXY_NETWORK
 from skep.model.open_ports import PROXY_PORTS, OpenPort, forward_advice, ports_text
+from skep.model.private_ports import private_ports
+from skep.model.stack import StackService
 from skep.specs.compose.bodies import Namespace, is_external
 from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.stack_service import workload_of
 
 _OTHER_ADDRESS = (
     "a Swarm cannot keep a port to one address, and would open it on every address of every node. "
@@ -20,7 +24,7 @@ _OTHER_ADDRESS = (
 def leave_out_ports(namespace: Namespace) -> None:
     """Remove those ports from the project in place, and note the ones that no domain replaces."""
     report = namespace.report
-    closes_needless = report.compose_defaults.closes_needless_ports and not _defines_proxy(namespace)
+    closes_needless = _closes_needless(namespace)
     left_out: dict[OpenPort, Section] = {}
     for name, service in namespace.project.section("services").items():
         kept = []
@@ -37,6 +41,21 @@ def leave_out_ports(namespace: Namespace) -> None:
             service["ports"] = kept
     if left_out:
         _note(left_out, namespace)
+
+
+def with_public_ports(service: StackService, written: Section, namespace: Namespace) -> StackService:
+    """Note the ports that only a written `mode` makes public. Any other would change the stacks of unchanged files."""
+    with_mode = {port.get("target") for port in written.get("ports", ()) if "mode" in port.places}
+    if not with_mode:
+        return service
+    on_swarm = workload_of(replace(service, engine_only={}), namespace.stack, "")
+    found = private_ports(on_swarm, leaves_out_databases=_closes_needless(namespace))
+    public = {one.port.target for one in found} & with_mode
+    return replace(service, options=replace(service.options, public_ports=tuple(sorted(public))))
+
+
+def _closes_needless(namespace: Namespace) -> bool:
+    return namespace.report.compose_defaults.closes_needless_ports and not _defines_proxy(namespace)
 
 
 def _defines_proxy(namespace: Namespace) -> bool:

@@ -11,6 +11,7 @@ from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
 from skep.specs.compose.extension import service_options
 from skep.specs.compose.host import Files
+from skep.specs.compose.left_out_ports import with_public_ports
 from skep.specs.compose.mounts import mount_body
 from skep.specs.compose.ports import endpoint_spec
 from skep.specs.compose.report import Report
@@ -83,7 +84,8 @@ def stack_service(
     unconsumed = service if restart_policy is None else service.without("restart")
     extras = engine_only(unconsumed, gpus, report)
     options = service_options(service, body, namespace, files)
-    return StackService(name, domains.with_router(body, options, namespace), depends_on, extras, options)
+    built = StackService(name, domains.with_router(body, options, namespace), depends_on, extras, options)
+    return with_public_ports(built, service, namespace)
 
 
 def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
