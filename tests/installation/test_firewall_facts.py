@@ -95,10 +95,30 @@ def test_the_settings_change_no_file_of_a_server(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("text", "plugin", "is_on"),
+    [
+        ("", "", True),
+        ("firewall = false", "", False),
+        ("", "instance-cloud", None),
+        ('firewall_allow = ["10.1.0.0/24"]', "instance-cloud", True),
+    ],
+)
+def test_a_missing_key_means_on_unless_created_machines_would_be_shut_out(
+    tmp_path: Path, text: str, plugin: str, is_on: bool | None
+) -> None:
+    secrets = make_folder(tmp_path)
+    secrets.folder.settings_path.write_text(text)
+    if plugin:
+        properties = f"{{Allocation: {{Size: 1}}, Instance: {{Plugin: {plugin}}}, Flavor: {{Plugin: any}}}}"
+        machines = secrets.folder.machines_path
+        machines.write_text(f"{machines.read_text()}\n---\nID: cloud\nProperties: {properties}\n")
+    assert read_settings(secrets.folder, secrets).firewall.is_on is is_on
+
+
+@pytest.mark.parametrize(
     ("text", "message"),
     [
         ('firewall = "yes"', "true or false"),
-        ('firewall_allow = ["10.1.0.0/24"]', "needs `firewall = true`"),
         ('firewall = true\nfirewall_allow = "10.1.0.0/24"', "must be a list"),
         ('firewall = true\nfirewall_allow = ["10.1.0.1/24", 7, "fe80::1%}"]', r"(?s)\[0\].*\[1\].*\[2\].*IP address"),
         ('firewall = true\nfirewall_allow = ["0.0.0.0/0"]', "admits everybody"),

@@ -8,12 +8,15 @@ from skep.model.firewall import TCP_PORTS, FirewallOptions
 from skep.specs.endpoints import listen_address
 
 
-def take_firewall(document: dict[str, object], add_fault: Callable[[str, str], None]) -> FirewallOptions:
-    """Take `firewall` and `firewall_allow` out of the document. `add_fault` gets each error's place and message."""
-    is_on = document.pop("firewall", None)
+def take_firewall(
+    document: dict[str, object], add_fault: Callable[[str, str], None], *, creates_machines: bool
+) -> FirewallOptions:
+    """Take `firewall` and `firewall_allow` out of the document. `add_fault` gets each error's place and message.
+
+    A missing key means on, unless that would shut out each machine that skep creates from now on.
+    """
     allowed = document.pop("firewall_allow", [])
-    if is_on is None and allowed:
-        add_fault("firewall_allow", "needs `firewall = true`")
+    is_on = document.pop("firewall", None if creates_machines and not allowed else True)
     if not isinstance(is_on, bool | None):
         add_fault("firewall", "must be true or false, without quotes")
         is_on = None

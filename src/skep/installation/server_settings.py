@@ -25,6 +25,7 @@ from skep.docker.registry_auth import DOCKER_HUB, login_in
 from skep.installation.certificates import CERTS, InstalledCertificates, has_ca, revoked_names, revoked_text
 from skep.installation.firewall_settings import take_firewall
 from skep.installation.folder import Folder
+from skep.installation.machines import created_groups
 from skep.installation.secrets import Secrets
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.firewall import PEER_PORT, FirewallOptions
@@ -201,7 +202,7 @@ class _Reader:
         records_on_servers = _names_servers(document)
         if document.pop("build_record", "folder") not in ("folder", "servers"):
             self._add_fault("build_record", 'must be "servers" or "folder"')
-        firewall = take_firewall(document, self._add_fault)
+        firewall = take_firewall(document, self._add_fault, creates_machines=self._creates_machines())
         log_days = self._log_days()
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
@@ -238,6 +239,11 @@ class _Reader:
             records_on_servers,
             log_days,
         )
+
+    def _creates_machines(self) -> bool:
+        with suppress(InvalidError):  # machines.yaml reports its own faults
+            return bool(created_groups(self._secrets.folder.machines()))
+        return False
 
     def _log_days(self) -> int:
         """Take `log_days` out of the document, and return it."""

@@ -25,7 +25,11 @@ def iptables_command(ip_version: int) -> str:
 
 @dataclass(frozen=True, slots=True)
 class FirewallOptions:
-    """The settings `firewall` and `firewall_allow`. `is_on` is None in a folder that has not decided, and means off."""
+    """The settings `firewall` and `firewall_allow`.
+
+    `is_on` is None in a folder that has neither, although skep creates machines whose addresses it cannot foresee.
+    Only an emergency is installed like that, with the firewall off.
+    """
 
     is_on: bool | None = None
     allowed: tuple[str, ...] = ()

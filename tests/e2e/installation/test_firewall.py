@@ -73,7 +73,7 @@ def test_the_ports_stay_closed_through_the_life_of_a_site(laptop: Laptop) -> Non
 
 def begin_without_a_firewall(laptop: Laptop, hosts: list[SshHost]) -> None:
     laptop.init()
-    laptop.write("skep.toml", "")
+    laptop.write("skep.toml", "firewall = false\n")
     laptop.write("stacks/shop/compose.yaml", STACK)
     laptop.install()
     await_managers(hosts)
@@ -84,7 +84,7 @@ def turn_it_on_beside_nat(laptop: Laptop, hosts: list[SshHost]) -> None:
     with behind_nat(hosts[2], seen_by=hosts[0]) as sender:
         await_site(hosts)
         check_rollback(laptop, hosts)
-        laptop.write("skep.toml", f'firewall = true\nfirewall_allow = ["{sender}"]\n')
+        laptop.write("skep.toml", f'firewall_allow = ["{sender}"]\n')
         install_unnoticed(laptop, hosts)
         check_rollback(laptop, hosts)
     install_unnoticed(laptop, hosts)
@@ -146,7 +146,7 @@ def turn_it_off(laptop: Laptop, hosts: list[SshHost]) -> None:
 
 
 def uninstall(laptop: Laptop, hosts: list[SshHost]) -> None:
-    laptop.write("skep.toml", "firewall = true\n")
+    laptop.write("skep.toml", "")
     laptop.install()
     assert all(map(firewall, hosts))
     assert "firewall" in laptop.skep("uninstall", "--yes")

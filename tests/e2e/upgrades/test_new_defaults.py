@@ -88,7 +88,6 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     eventually(lambda: customers.ask("POST", "uploads?1", upload(1))[0], 200)
     customers.ask("POST", "orders?1")
     started = containers(site)
-    laptop.write("skep.toml", "firewall = true\n" + (laptop.folder / "skep.toml").read_text())
     laptop.install()
     assert "4789" in site.data_host.run("nft list table inet skep")
     assert containers(site) == started

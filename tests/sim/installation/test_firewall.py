@@ -29,7 +29,7 @@ def behind_nat(site: Site) -> Site:
     return site
 
 
-def test_a_folder_without_the_setting_changes_no_firewall() -> None:
+def test_a_folder_without_the_firewall_changes_no_firewall() -> None:
     assert not [point for point in installed().points if point[1] in OPERATIONS]
 
 
@@ -97,6 +97,11 @@ def test_groups_of_created_machines_need_a_subnet(monkeypatch: pytest.MonkeyPatc
     assert "keeps new machines of cloud out of the Swarm" in site.output
     site.guard("10.1.0.0/24").install(is_dry=True)
     assert "Warning" not in site.output
+    with pytest.raises(SkepError, match="would keep new machines of cloud out of the Swarm"):
+        site.guard(is_on=None).install()
+    site.power(C, on=False)
+    with pytest.raises(SkepError, match=f"^skipped {C}"):
+        site.install(is_dry=True)
 
 
 def test_a_host_that_is_off_stays_admitted_and_is_updated_later() -> None:

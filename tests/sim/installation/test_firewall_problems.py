@@ -83,7 +83,7 @@ def test_the_doctor_suggests_the_setting_until_the_folder_decides():
         for firewall in (None, False, True):
             await install(site, firewall=firewall)
             suggestions = await site.core.installation.servers.suggestions()
-            assert any("`firewall = true`" in text for text in suggestions) == (firewall is None)
+            assert any("`firewall_allow`" in text for text in suggestions) == (firewall is None)
             assert await reasons(site) == []
 
     served(body)

@@ -17,8 +17,8 @@ NOT_LOADED = "FirewallNotLoaded"
 STALE = "FirewallStale"
 
 SUGGESTION = (
-    "skep can close the cluster's ports to all but its hosts. Write `firewall = true` at the top of skep.toml, and run "
-    f"`{INSTALL}`. If another firewall does that, write `firewall = false`."
+    "skep can close the cluster's ports to all but its hosts. Write the subnet of the machines that it creates into "
+    f"`firewall_allow` in skep.toml, and run `{INSTALL}`. If another firewall does that, write `firewall = false`."
 )
 
 

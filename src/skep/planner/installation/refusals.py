@@ -33,6 +33,7 @@ def refusals(survey: InstallationSurvey) -> list[str]:
         *_succession(survey),
         *_copied_folder(survey),
         *_open_rebuild(survey),
+        *_undecided_firewall(survey),
     ]
 
 
@@ -44,6 +45,16 @@ def skipped_lines(survey: InstallationSurvey) -> list[str]:
 def about(address: str, text: str) -> str:
     """The text with the address in front, once."""
     return f"{address}: {text.removeprefix(f'{address}: ')}"
+
+
+def _undecided_firewall(survey: InstallationSurvey) -> Iterator[str]:
+    wanted = survey.wanted
+    if wanted.firewall.is_on is None and wanted.created_groups and not survey.is_emergency:
+        yield (
+            f"the firewall would keep new machines of {', '.join(wanted.created_groups)} out of the Swarm. At the top "
+            'of skep.toml, write their subnet, as in `firewall_allow = ["10.1.0.0/24"]`. If another firewall closes '
+            "the cluster's ports, write `firewall = false`"
+        )
 
 
 def _host_faults(survey: InstallationSurvey, host: HostState) -> Iterator[str]:

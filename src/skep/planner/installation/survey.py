@@ -159,6 +159,15 @@ class InstallationSurvey:
         return self.consent.restore and (self.founds or self.is_rebuild_open)
 
     @property
+    def is_emergency(self) -> bool:
+        """Whether this install rebuilds the site, or meets a lost host. No undecided setting may refuse it."""
+        nodes = {address for host in self.hosts for address in host.traffic.nodes}
+        wiped = (host for host in self.listed if host.address in nodes and not host.swarm.id)
+        is_swarm_lost = self.founds and self.had_swarm
+        has_lost_host = not self.founds and (bool(self.skipped) or any(wiped) or not self.has_quorum)
+        return self.consent.restore or is_swarm_lost or has_lost_host
+
+    @property
     def is_settled(self) -> bool:
         """Whether no election or join is under way. During one, a plan would take healthy servers for broken ones."""
         return not is_split(self.hosts) and all(map(_is_settled, self.hosts))
