@@ -20,6 +20,7 @@ from tests.cli.terminal import Terminal
 from tests.installation.folders import contents, use_home
 from tests.sim.seeds import first_in_ci
 
+ALERT_URL = "https://hooks.example.org/sesame"
 COLUMNS = 100
 LINES = 22
 """A screen of 24 lines, without the command and the next prompt."""
@@ -79,6 +80,57 @@ def test_a_folder_is_written_with_its_repository_or_not_at_all(
     assert init("prod admin@192.0.2.11 --backup s3:https://s3.example.org/backups").code == 0
     folder = Folder.at("prod")
     assert list(read_settings(folder, Secrets.unlock(folder)).repositories) == ["offsite"]
+
+
+def lacks_receiver() -> bool:
+    folder = Folder.at("prod")
+    return read_settings(folder, Secrets.unlock(folder)).lacks_receiver
+
+
+def test_a_receiver_is_added_later_and_its_url_stays_secret(monkeypatch: pytest.MonkeyPatch) -> None:
+    def add(url: str) -> Result:
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(url.encode())))
+        return init("prod --alerts")
+
+    assert (init("prod admin@192.0.2.11").code, lacks_receiver()) == (0, True)
+    before = contents(Path("prod"))
+    refused = add("sesame")
+    assert (refused.code, "sesame" in refused.err, contents(Path("prod"))) == (1, False, before)
+    assert (add(ALERT_URL).code, lacks_receiver()) == (0, False)
+    assert b"sesame" not in b"".join(filter(None, contents(Path("prod")).values()))
+    assert "has the receiver ops" in add(ALERT_URL).err
+
+
+def test_the_alerts_url_follows_the_buckets_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"id\nkey\n{ALERT_URL}".encode())))
+    assert init("prod admin@192.0.2.11 --alerts --backup s3:https://s3.example.org/backups").code == 0
+    folder = Folder.at("prod")
+    settings = read_settings(folder, Secrets.unlock(folder))
+    assert (list(settings.repositories), settings.alert_receivers) == (["offsite"], ["ops"])
+
+
+@pytest.mark.parametrize(
+    ("text", "lacks"),
+    [
+        ("alerts = false", False),
+        ('[notify.beat]\nheartbeat = "https://hooks.example.org/"', True),
+        ('[notify.chat]\nurl = "https://hooks.example.org/"\non = ["deploys"]', True),
+    ],
+)
+def test_only_a_receiver_of_problems_or_the_setting_ends_the_lack(text: str, lacks: bool) -> None:
+    init("prod admin@192.0.2.11")
+    Folder.at("prod").settings_path.write_text(text)
+    assert lacks_receiver() == lacks
+
+
+def test_the_offer_of_alerts_is_repeated_after_a_wrong_url() -> None:
+    with Terminal([*PROGRAM, "init", "prod", "alias"], os.environ, 200) as terminal:
+        terminal.expect("Alert URL")
+        terminal.type("sesame\r")
+        terminal.expect("must be one URL")
+        terminal.expect("example.org/hook\nAlert URL")
+        terminal.type(f"{ALERT_URL}\r")
+        assert (terminal.exit_code(), "sesame" in terminal.text, lacks_receiver()) == (0, False, False)
 
 
 def test_https_alone_prints_the_proxys_file_and_writes_nothing() -> None:
@@ -157,6 +209,8 @@ def init_on_terminal(*flags: str) -> list[str]:
         for prompt in ("Key ID:", "Secret key:"):
             terminal.expect(prompt)
             terminal.type("sesame\r")
+        terminal.expect("Alert URL")
+        terminal.type(f"{ALERT_URL}\r")
         assert terminal.exit_code() == 0
         return terminal.text.rstrip().splitlines()
 
@@ -215,5 +269,7 @@ def test_ssh_asks_about_an_unknown_host_key(host: SshHost) -> None:
     with Terminal([*PROGRAM, "init", "prod", "alias"], os.environ, 200) as terminal:
         terminal.expect("continue connecting")
         terminal.type("yes\r")
+        terminal.expect("Alert URL")
+        terminal.type("\r")
         assert (terminal.exit_code(), "warning" in terminal.text) == (0, False)
     assert "ssh-ed25519" in (host.folder / "known").read_text()

@@ -1868,7 +1868,9 @@ class StackTransferPlanView(TypedDict):
     losses: list[str]
 
 class Status(TypedDict):
-    """The server's identity, and a snapshot of all objects, their problems and the ages of their backups."""
+    """The server's identity, and a snapshot of all objects, their problems and the ages of their backups.
+
+    `lacksReceiver`: this installation sends its alerts to nobody, although its folder has not accepted that."""
 
     server: Info
     groups: list[KeyView]
@@ -1876,6 +1878,7 @@ class Status(TypedDict):
     stacks: list[KeyView]
     problems: list[ProblemView]
     backupAges: list[StackBackupAges]
+    lacksReceiver: bool
 
 class StatusBody(TypedDict):
     """A workload in the state manager's format. CurrentCount is the number of running containers."""

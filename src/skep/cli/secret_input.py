@@ -56,6 +56,14 @@ def read_words(subject: str, *names: str) -> list[str]:
     return words
 
 
+def read_optional(prompt: str) -> str:
+    """One line from the terminal, which may be empty. Raises CommandError."""
+    try:
+        return decode(_hidden_input(prompt)).strip()
+    except (OSError, termios.error, UnicodeDecodeError) as error:
+        raise CommandError("cannot read the value; nothing was changed") from error
+
+
 def _is_word(text: str) -> bool:
     return 0 < len(text) < PROMPT_BYTES_MAX and text.isprintable() and " " not in text
 

@@ -81,6 +81,10 @@ class ControlPlane:
         self.source = features.source.source if features.source else None
 
     @property
+    def lacks_receiver(self) -> bool:
+        return self._features.alerts.lacks_receiver
+
+    @property
     def room(self) -> BuildRoom:
         return self._features.doctor.room
 

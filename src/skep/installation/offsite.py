@@ -6,18 +6,16 @@ backups open with no other.
 
 import json
 import os
-import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from skep.installation.folder import PUBLIC_MODE, display_path, writing
+from skep.installation.folder import display_path
 from skep.installation.secrets import Secrets
+from skep.installation.settings_edits import settings_with_table, write_settings
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.s3_addresses import S3_FORM, lacks_bucket
-from skep.model.user_text import decode
 from skep.settings.load import read_document
 from skep.settings.repositories import repositories_in
-from skep.system.files import read_limited, write_atomically
 
 NAME = "offsite"
 PASSWORD = "backup-password"
@@ -86,24 +84,13 @@ class Offsite:
             secrets.put(PASSWORD, os.urandom(_PASSWORD_BYTES).hex().encode())
         kept = None if stored == keys.encode() else secrets.put(KEYS, keys.encode(), replace=True)
         if settings:
-            with writing(self._path):
-                write_atomically(self._path.resolve(), settings.encode(), sync=True, mode=PUBLIC_MODE)
+            write_settings(self._path, settings)
         return kept
 
     def _settings_with_table(self) -> str:
-        """The text of skep.toml with the table at its end, in the file's own line ends."""
-        with writing(self._path):
-            text = decode(read_limited(self._path))
         url = json.dumps(self._url, ensure_ascii=False)
         names = ", ".join(f'{variable} = "{name}"' for variable, name in _SECRETS.items())
-        lines = [text.rstrip(), "", f"[repositories.{NAME}]", f"url = {url}", f"secrets = {{{names}}}", ""]
-        text = ("\r\n" if "\r\n" in text else "\n").join(lines)
-        try:
-            tomllib.loads(text)
-        except tomllib.TOMLDecodeError:
-            file = display_path(self._path)
-            raise _refused(f"{file} takes no further repository. Write each as a table [repositories.NAME]") from None
-        return text
+        return settings_with_table(self._path, "repositories", NAME, [f"url = {url}", f"secrets = {{{names}}}"])
 
 
 def _refused(reason: str) -> RefusedError:

@@ -53,9 +53,7 @@ build_record = "servers"
 doctor = "@daily"    # tests the hosts and the network between them
 clean_images = true  # removes unused images when a disk is nearly full
 
-# Alerts. `skep secret set alerts` asks for a URL, such as ntfys://ntfy.sh/TOPIC.
-# [notify.ops]
-# url_file = "secrets/alerts.age"
+# Alerts. `skep init --alerts` adds a receiver, and asks for its URL, such as ntfys://ntfy.sh/TOPIC.
 
 # Backups. `skep init --backup s3:URL` adds the repository. Each stack with data is then backed up every night.
 # Give each database's service `x-skep: {{database: postgres}}`, `mariadb` or `mysql`.

@@ -27,6 +27,7 @@ from skep.installation.firewall_settings import take_firewall
 from skep.installation.folder import Folder
 from skep.installation.machines import created_groups
 from skep.installation.secrets import Secrets
+from skep.model.alerts import Topic
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
 from skep.model.firewall import PEER_PORT, FirewallOptions
 from skep.model.folder import STORE_KEY
@@ -59,6 +60,8 @@ _SET_BY_INSTALL: Final = (
     *("store", "store_tls", "store_key", "server_name", "peer_listen", "advertise"),
 )
 """The settings that `skep install` decides, and the folder therefore must not have."""
+_SWITCHES: Final = ("alerts",)
+"""The settings that only an installed server has. It gets them in its table `[installation]`."""
 _ENGINE_ACCESS_SETTINGS: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
 _RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
 _PRIVATE: Final = ("tls_key", "secret_file", "password_file", "ssh_key_file")
@@ -85,6 +88,7 @@ class FolderSettings:
     With a `source`, the servers get the installation's `id` and its key. No server gets `builder`, the address of the
     host that builds. `new_certificate` is the servers' certificate in `files`, if the folder does not have it yet.
     With `records_on_servers`, the folder has no record of its builds. `log_days` is for the hosts, and not the servers.
+    `switches` are those of `_SWITCHES` that the folder sets.
     """
 
     name: str
@@ -99,6 +103,7 @@ class FolderSettings:
     firewall: FirewallOptions = field(default_factory=FirewallOptions)
     records_on_servers: bool = False
     log_days: int = LOG_DAYS
+    switches: Mapping[str, bool] = field(default_factory=dict)
 
     @property
     def names(self) -> frozenset[str]:
@@ -111,6 +116,13 @@ class FolderSettings:
         """The names of the receivers that are no heartbeats."""
         tables = _tables(self.document.get("notify"))
         return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
+
+    @property
+    def lacks_receiver(self) -> bool:
+        """Whether a problem would alert nobody, although the folder has not accepted that."""
+        tables = dict(_tables(self.document.get("notify")))
+        topics = (tables[name].get("on", [Topic.NEEDS_YOU]) for name in self.alert_receivers)
+        return self.switches.get("alerts", True) and not any(Topic.NEEDS_YOU in on for on in topics)
 
     @property
     def revoked(self) -> frozenset[str]:
@@ -138,7 +150,7 @@ class FolderSettings:
             **({"store": f"swarm://{self.name}"} if is_shared else {}),
             "controller": controller,
             "engine": ENGINE,
-            "installation": {**identity, "address": address, "files": sorted(self.files)},
+            "installation": {**identity, **self.switches, "address": address, "files": sorted(self.files)},
             "peer_listen": f"[{address}]:{PEER_PORT}" if ":" in address else f"{address}:{PEER_PORT}",
             "store_key": KEY_FILE,
         }
@@ -204,6 +216,7 @@ class _Reader:
             self._add_fault("build_record", 'must be "servers" or "folder"')
         firewall = take_firewall(document, self._add_fault, creates_machines=self._creates_machines())
         log_days = self._log_days()
+        switches = self._switches()
         self._refuse_decided()
         for name, table in _tables(document.get("clusters")):
             self._check_cluster(name, table)
@@ -238,7 +251,15 @@ class _Reader:
             firewall,
             records_on_servers,
             log_days,
+            switches,
         )
+
+    def _switches(self) -> dict[str, bool]:
+        """Take the `_SWITCHES` out of the document, and return them."""
+        given = {key: self._document.pop(key) for key in _SWITCHES if key in self._document}
+        for key in (key for key, value in given.items() if not isinstance(value, bool)):
+            self._add_fault(key, "must be true or false, without quotes")
+        return given
 
     def _creates_machines(self) -> bool:
         with suppress(InvalidError):  # machines.yaml reports its own faults

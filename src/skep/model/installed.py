@@ -13,6 +13,7 @@ class Installed:
     digest: of its files as they were read, so an edit on the host changes it.
     build: of its program. Only `skep serve` fills it in.
     revoked: the names whose certificates the installation's folder has revoked.
+    wants_alerts: false if the folder says `alerts = false`, and so accepts a site without a receiver.
     """
 
     name: str
@@ -21,6 +22,7 @@ class Installed:
     has_logins: bool = False
     build: str = ""
     revoked: frozenset[str] = frozenset()
+    wants_alerts: bool = True
 
 
 def names_in(text: str) -> frozenset[str]:

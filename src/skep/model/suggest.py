@@ -15,6 +15,9 @@ from skep.model.folder import STACKS
 INSTALL = "skep install"
 """Applies an installation's hosts and settings. For its stacks, use `deploy`."""
 
+NO_RECEIVER = "Alerts reach nobody. Run `skep init --alerts`, or write `alerts = false` at the top of skep.toml."
+"""The line for an installation that lacks a receiver."""
+
 
 class SiteKind(Enum):
     """The way in which a site gets its stacks."""

@@ -2,6 +2,7 @@
 
 import hmac
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -28,15 +29,16 @@ def digest_of(files: Mapping[str, bytes]) -> str:
 def read_installed(table: object, config: Path, faults: list[Fault]) -> Installed | None:
     """Read the table, and hash the server's files. Returns None after an error, which goes to `faults`.
 
-    The table has a `name`, an `address`, and the names of the other `files` beside `config`.
+    The table has a `name`, an `address`, the names of the other `files` beside `config`, and the folder's switches.
     """
     match table:
-        case {"name": str(name), "address": str(address), "files": list(names)} if KEY_FILE in names:
+        case {"name": str(name), "address": str(address), "files": list(names), **switches} if KEY_FILE in names:
             try:
                 files = {str(file): (config.parent / str(file)).read_bytes() for file in names}
                 files[CONFIG_FILE] = config.read_bytes()
                 revoked = names_in(files.get(REVOKED_FILE, b"").decode())
-                return Installed(name, address, digest_of(files), LOGINS_FILE in files, revoked=revoked)
+                own = Installed(name, address, digest_of(files), LOGINS_FILE in files, revoked=revoked)
+                return replace(own, wants_alerts=switches.get("alerts") is not False)
             except (OSError, ValueError) as error:
                 message = f"a file of this server cannot be read: {error}. Run `skep install`"
         case _:

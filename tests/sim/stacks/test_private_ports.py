@@ -66,7 +66,8 @@ async def test_no_rebuild_or_rollback_is_refused_for_a_port(project: Project) ->
     await project.core.commands.apply(request(project.spec()), Caller("ann"), REBUILD)
     await project.settle()
     del project.db["ports"]
-    await project.deploy()
+    await project.send()
+    await project.settle()
     assert await causes(project) == []
     await project.core.commands.rollback(SHOP, 1, Caller("ann"))
     await project.settle()

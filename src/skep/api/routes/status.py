@@ -18,7 +18,10 @@ from skep.model.volume_views import StackBackupAges
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The server's identity, and a snapshot of all objects, their problems and the ages of their backups."""
+    """The server's identity, and a snapshot of all objects, their problems and the ages of their backups.
+
+    `lacksReceiver`: this installation sends its alerts to nobody, although its folder has not accepted that.
+    """
 
     server: Info
     groups: tuple[KeyView, ...]
@@ -26,6 +29,7 @@ class Status:
     stacks: tuple[KeyView, ...]
     problems: tuple[ProblemView, ...]
     backup_ages: tuple[StackBackupAges, ...]
+    lacks_receiver: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +49,9 @@ def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
         groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
         server = response_schema(Info).model_validate(plane.server.info).model_dump_json(by_alias=True).encode()
         ages = await json_array(await plane.backup_ages.all())
-        last = b',"problems":%b,"backupAges":%b}' % (await json_array(await plane.status.problems()), ages)
+        problems = await json_array(await plane.status.problems())
+        lacks_receiver = b"true" if plane.lacks_receiver else b"false"
+        last = b',"problems":%b,"backupAges":%b,"lacksReceiver":%b}' % (problems, ages, lacks_receiver)
         return json_line(
             b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
         )

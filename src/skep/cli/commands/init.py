@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
+from itertools import chain
 from pathlib import Path
 
 import click
@@ -14,10 +15,13 @@ from skep.cli.board import is_brief
 from skep.cli.errors import CommandError
 from skep.cli.host_visits import address_doubt, likely_address, visit_all
 from skep.cli.output import Table, flush, print_data, say, show_whole
-from skep.cli.secret_input import read_words
+from skep.cli.question import can_ask
+from skep.cli.secret_input import read_optional, read_words
+from skep.installation import receiver_setup
 from skep.installation.folder import Folder, display_path
 from skep.installation.offsite import NAME, PASSWORD, BucketKeys, Offsite, url_faults
 from skep.installation.proxy_stack import DNS_ADVICE, email_fault, email_warning, proxy_stack
+from skep.installation.receiver_setup import ReceiverSetup, receiver_faults
 from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import Secrets, key_path
 from skep.model.errors import Fault, InvalidError
@@ -44,6 +48,7 @@ class _Request:
     managers: int | None
     email: str | None
     bucket: str | None
+    alerts: bool
 
     @property
     def manager_count(self) -> int:
@@ -55,7 +60,7 @@ class _Request:
         """The command line with these arguments."""
         options = {"--name": self.name, "--managers": self.managers, "--https": self.email, "--backup": self.bucket}
         words = [word for flag, value in options.items() if value is not None for word in (flag, str(value))]
-        return shlex.join(["skep", "init", self.path, *self.logins, *words])
+        return shlex.join(["skep", "init", self.path, *self.logins, *words, *(["--alerts"] if self.alerts else [])])
 
 
 def init(
@@ -66,6 +71,7 @@ def init(
     email: str | None,
     bucket: str | None,
     *,
+    alerts: bool,
     verbose: bool,
 ) -> None:
     """Write the folder of a new installation, and create its key.
@@ -82,25 +88,29 @@ def init(
     --backup asks for the bucket's key ID and secret key, or reads them as two lines of standard input. It generates
     the backups' password, and replaces none. Without hosts, it does only that, in an installation that exists.
 
+    On a terminal, it offers to set up alerts. --alerts asks for their URL, or reads it as the last line of standard
+    input. Without hosts, it does only that, in an installation that exists.
+
     \b
     Examples:
       skep init prod admin@192.0.2.11 admin@192.0.2.12 admin@192.0.2.13
       skep init prod root@a.example.org=10.0.0.2 --https YOUR_EMAIL
       skep init --backup s3:https://s3.example.org/backups
+      skep init --alerts
       skep init --https YOUR_EMAIL | diff stacks/proxy/compose.yaml -
     """
     is_existing = not logins and name is None and managers is None
-    if is_existing and bucket and email is None:
-        _add_repository(Folder.open(path), bucket)
+    if is_existing and (bucket or alerts) and email is None:
+        _complete(Folder.open(path), bucket, alerts=alerts)
         return
-    if is_existing and email and path is None and bucket is None:
+    if is_existing and email and path is None and bucket is None and not alerts:
         _print_proxy(email)
         return
     if not logins:
         raise click.UsageError("Missing argument 'USER@HOST[=ADDRESS]…'.", click.get_current_context(silent=True))
     if not path or (name is None and ("@" in Path(path).name or is_address(path))):
         raise CommandError("name the folder before the hosts, as in `skep init prod admin@192.0.2.11`")
-    _create(_Request(path, logins, name, managers, email, bucket), is_short=is_brief(verbose=verbose))
+    _create(_Request(path, logins, name, managers, email, bucket, alerts), is_short=is_brief(verbose=verbose))
 
 
 def _create(request: _Request, *, is_short: bool) -> None:
@@ -110,7 +120,9 @@ def _create(request: _Request, *, is_short: bool) -> None:
     hosts, login_warnings = _visited(_checked_hosts(request, scaffold), request)
     if not is_short:
         _warn(*login_warnings)
-    keys = _read_keys() if request.bucket else None
+    keys, alert_url = _read_secrets(has_bucket=bool(request.bucket), alerts=request.alerts)
+    if not request.alerts and can_ask("table"):
+        alert_url = _offer_alerts()
     folder = scaffold.write(hosts[: request.manager_count], hosts[request.manager_count :])
     say(*_hosts_lines(folder, _from_home(folder.path) if is_short else str(folder.path)))
     if not is_short:
@@ -119,6 +131,8 @@ def _create(request: _Request, *, is_short: bool) -> None:
         repository_lines = _set_up(Offsite(Secrets.unlock(folder), request.bucket), keys)
         if not is_short:
             say("", *repository_lines)
+    if alert_url:
+        say(_set_up_alerts(ReceiverSetup(Secrets.unlock(folder)), alert_url))
     warnings = [email_warning(request.email or ""), _traffic_warning(hosts)]
     if is_short:
         _print_short_advice(folder, request, [*login_warnings, *warnings])
@@ -147,16 +161,47 @@ def _traffic_warning(hosts: Sequence[NewHost]) -> str:
     return f"{warning}. {_PRIVATE_ADVICE}. Without one, {ENCRYPTION_ADVICE}" if warning else ""
 
 
-def _add_repository(folder: Folder, url: str) -> None:
-    offsite = Offsite(Secrets.unlock(folder), url)
-    say(*_set_up(offsite, _read_keys()), "", _next_step(folder))
+def _complete(folder: Folder, bucket: str | None, *, alerts: bool) -> None:
+    """Add a repository or a receiver to an installation that exists."""
+    secrets = Secrets.unlock(folder)
+    offsite = Offsite(secrets, bucket) if bucket else None
+    if alerts:
+        ReceiverSetup(secrets)  # refuses a conflict before the questions
+    keys, alert_url = _read_secrets(has_bucket=offsite is not None, alerts=alerts)
+    if offsite and keys:
+        say(*_set_up(offsite, keys))
+    if alert_url:
+        say(_set_up_alerts(ReceiverSetup(secrets), alert_url))
+    say("", _next_step(folder))
 
 
-def _read_keys() -> BucketKeys:
-    keys = BucketKeys(*read_words("the keys of the backups' S3 bucket", "Key ID", "Secret key"))
-    if "=" in keys.id.rstrip("="):
+def _read_secrets(*, has_bucket: bool, alerts: bool) -> tuple[BucketKeys | None, str]:
+    """The bucket's keys and the alerts' URL, as far as the flags ask for them. They share standard input."""
+    wanted = {"the keys of the backups' S3 bucket": ["Key ID", "Secret key"]} if has_bucket else {}
+    wanted |= {"the alerts' URL": ["Alert URL"]} if alerts else {}
+    words = read_words(" and ".join(wanted), *chain(*wanted.values())) if wanted else []
+    keys = BucketKeys(*words[:2]) if has_bucket else None
+    if keys and "=" in keys.id.rstrip("="):
         raise CommandError("nothing was changed. Give the two keys without the names of their variables")
-    return keys
+    if alerts and (faults := [*receiver_faults(words[-1])]):
+        raise InvalidError(faults)
+    return keys, words[-1] if alerts else ""
+
+
+def _offer_alerts() -> str:
+    """Ask until the user gives a usable URL, or none."""
+    while url := read_optional("Alert URL, such as ntfys://ntfy.sh/TOPIC (Enter skips): "):
+        if not (faults := [*receiver_faults(url)]):
+            break
+        CommandError(f"the URL: {faults[0].message}").show()
+    return url
+
+
+def _set_up_alerts(setup: ReceiverSetup, url: str) -> str:
+    """Write the receiver, and return the line that reports it."""
+    setup.write(url)
+    name = receiver_setup.NAME
+    return f"Alerts go to the receiver {name}. After the install, try it with `skep notify test {name}`."
 
 
 def _set_up(offsite: Offsite, keys: BucketKeys) -> list[str]:

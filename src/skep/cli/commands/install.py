@@ -42,6 +42,7 @@ from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError
 from skep.model.rebuild import RebuildImages
 from skep.model.spec import WorkloadSpec
+from skep.model.suggest import NO_RECEIVER
 from skep.planner.installation.build_records import Purpose
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.builds import ServiceBuild
@@ -147,6 +148,8 @@ def _last_lines(
     rebuilder = leader.rebuilder
     if rebuilder and leader.is_short:
         yield from rebuilder.losses()
+    if leader.settings.lacks_receiver and not rebuilder:
+        yield NO_RECEIVER
     yield _result(site, leader.handover, staying, has_changes=has_changes, is_dry=is_dry)
     if rebuilder and rebuilder.is_paused:
         yield from rebuilder.resume_advice()

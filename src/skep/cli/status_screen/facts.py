@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from skep.cli import tables
 from skep.cli.domain_lines import Domain, domains
 from skep.cli.responses import DomainHistoryView, KeyView, ProblemView, StackBackupAges, Status, UnmanagedStackView
+from skep.model.suggest import NO_RECEIVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,3 +43,8 @@ class Facts:
     def backup_ages(self) -> Sequence[StackBackupAges]:
         """The ages of each stack's backups."""
         return self.status.get("backupAges", ())
+
+    @property
+    def receiver_lines(self) -> list[str]:
+        """The paragraph about an installation whose alerts reach nobody."""
+        return ["", NO_RECEIVER] if self.status.get("lacksReceiver") else []

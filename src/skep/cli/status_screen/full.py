@@ -20,6 +20,7 @@ def full_lines(facts: Facts, dead: DeadHosts, *, wide: bool) -> list[str]:
         *_losses(facts, dead),
         *closing_problems(facts, dead, wide=wide),
         *unmanaged_table(facts),
+        *facts.receiver_lines,
     ]
 
 

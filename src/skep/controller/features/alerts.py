@@ -7,6 +7,7 @@ from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.domains.urls import Urls
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
+from skep.model.alerts import Topic
 from skep.model.spec import Kind
 
 
@@ -40,6 +41,9 @@ class AlertFeature(Feature):
             urls.domains,
         )
         self.alerts = Alerts(core.options.receivers, parts)
+        own = core.options.installed
+        is_heard = any(Topic.NEEDS_YOU in receiver.on for receiver in core.options.receivers)
+        self.lacks_receiver = own is not None and own.wants_alerts and not is_heard
 
     def has_outage(self) -> bool:
         """Whether the store fails, or the overview reports an outage."""

@@ -48,7 +48,9 @@ def private_port_faults(
         for port in spec.ports
     }
     new = (one for one in wanted if one not in known)
-    closed = [one for one in new if (one.service, one.port.protocol, one.port.published, one.port.target) not in running]
+    closed = [
+        one for one in new if (one.service, one.port.protocol, one.port.published, one.port.target) not in running
+    ]
     for ports in _alike(closed):
         first = ports[0]
         cause = f"would open {_listed(ports)} to everybody: {_HARMS[first.privacy]}"

@@ -1779,6 +1779,7 @@ export interface Status {
   stacks: Array<KeyView>;
   problems: Array<ProblemView>;
   backupAges: Array<StackBackupAges>;
+  lacksReceiver: boolean;
 }
 
 export interface StatusBody {
