@@ -220,6 +220,8 @@ class FrontDouble:
         self.containers = LogCluster()
         self.volumes, self.transfers = VolumesDouble(), TransfersDouble()
         self.backup_ages = BackupAgesDouble()
+        self.lacks_receiver = False
+        self.encryption = None
         self.charts = SimpleNamespace(view=self.view_charts)
         self.urls = SimpleNamespace(probe=self.probe_urls)
         self.histories: tuple[DomainHistoryView, ...] = ()

@@ -50,11 +50,10 @@ def test_the_sample_of_each_format_opens(number: int) -> None:
 
 def test_the_commented_settings_are_valid(tmp_path: Path) -> None:
     secrets = make_folder(tmp_path)
-    secrets.put("alerts", b"https://example.org/hook")
     InstalledCertificates(secrets).make_ca(time.time(), days=365)
     path = secrets.folder.settings_path
     path.write_text(re.sub(r"(?m)^# (?=\[|\w+ = )", "", path.read_text().partition("# [source]")[0]))
-    assert read_settings(secrets.folder, secrets).alert_receivers == ["ops"]
+    assert "tls_listen" in read_settings(secrets.folder, secrets).names
 
 
 def test_a_saved_marker_is_found_from_below(folder: Folder) -> None:

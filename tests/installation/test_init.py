@@ -63,10 +63,12 @@ def test_an_address_that_lets_encrypt_refuses_gets_a_warning(domain: str) -> Non
 
 
 @pytest.mark.parametrize(("subnet", "warns"), [("192.88.99", True), ("10.0.0", False)])
-def test_several_public_swarm_addresses_get_a_warning(subnet: str, warns: bool) -> None:
+def test_several_public_swarm_addresses_get_encryption(subnet: str, warns: bool) -> None:
     result = init(f"prod admin@a={subnet}.1 admin@b={subnet}.2")
     assert result.code == 0
-    assert ("is readable and can be forged" in result.err) == warns
+    assert ("protocol 50 (ESP)" in result.err) == warns
+    folder = Folder.at("prod")
+    assert read_settings(folder, Secrets.unlock(folder)).encrypt is (warns or None)
 
 
 @pytest.mark.parametrize(("url", "keys"), [("s3://backups", b"id\nkey"), ("s3:https://s3.example.org/backups", b"")])
@@ -220,7 +222,7 @@ def test_three_hosts_with_a_proxy_and_backups_fit_one_screen(host: SshHost) -> N
     screen = init_on_terminal()
     assert len(screen) <= LINES, "\n".join(screen)
     text = " ".join(" ".join(screen).split())
-    needed = ("Keep copies of the key and the folder", "Point your DNS names", "is readable and can be forged")
+    needed = ("Keep copies of the key and the folder", "Point your DNS names", "protocol 50 (ESP)")
     assert [fact for fact in needed if fact not in text] == []
     assert screen[-1] == "Next: `cd prod`, then `skep add NAME DIR` for each application, then `skep install`."
 

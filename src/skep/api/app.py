@@ -142,7 +142,7 @@ def _routers(
     yield "/v1/volumes", backups_router(plane.transfers)
     yield "/v1/receivers", receivers_router(plane.alerts)
     yield "/v1/revocations", revocations_router(plane.event_log, revocations)
-    yield "/v1/installation", installation_router(plane.installation, plane.site_pause, parser)
+    yield "/v1/installation", installation_router(plane.installation, plane.encryption, plane.site_pause, parser)
     yield "/v1/images", images_router(plane.server)
 
 

@@ -465,6 +465,15 @@ class EffectView(TypedDict):
     disks: bool
     members: list[str]
 
+class EncryptionView(TypedDict):
+    """The state of an installation's setting `encrypt`.
+
+    `isPending`: a host still awaits its test of encrypted traffic, or the routing mesh its new network.
+    `findings` are those of the tests that have not passed."""
+
+    isPending: bool
+    findings: list[Finding]
+
 class EngineView(TypedDict):
     """One endpoint of a cluster. `state` is answering, silent, lost or unknown. `error` says why it is unreachable."""
 

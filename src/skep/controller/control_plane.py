@@ -9,6 +9,7 @@ from functools import partial
 from skep.controller.builds.backups import BuildBackups
 from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.disks.room import BuildRoom
+from skep.controller.doctor.encryption import Encryption
 from skep.controller.domains.requests import Requests
 from skep.controller.features.dependencies import Dependencies, Options, Server
 from skep.controller.features.wiring import build_features
@@ -83,6 +84,10 @@ class ControlPlane:
     @property
     def lacks_receiver(self) -> bool:
         return self._features.alerts.lacks_receiver
+
+    @property
+    def encryption(self) -> Encryption | None:
+        return self._features.exposure.encryption
 
     @property
     def room(self) -> BuildRoom:

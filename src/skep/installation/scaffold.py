@@ -20,6 +20,7 @@ from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault
 from skep.model.folder import MACHINES_FILE, MARKER_FILE, STORE_KEY, SUFFIX
 from skep.model.state import Role
+from skep.planner.doctor.public_traffic import exposed_addresses
 from skep.specs.endpoints import SshTarget, ssh_endpoint
 from skep.specs.short_forms import name_fault
 from skep.system.server_socket import CONFIG_NAME
@@ -42,7 +43,7 @@ _SETTINGS = """\
 
 # Closes the cluster's own ports to all but its hosts. SSH and published ports stay open.
 firewall = true
-
+{encrypt}
 # The servers record the builds, so a release of code changes nothing in this folder.
 build_record = "servers"
 
@@ -64,6 +65,12 @@ clean_images = true  # removes unused images when a disk is nearly full
 # branch = "main"
 # ssh_key_file = "secrets/deploy-key.age"  # from `skep secret set deploy-key <FILE`
 # host_keys = ["ssh-ed25519 AAAA..."]      # from `ssh-keyscan example.org`
+"""
+
+
+_ENCRYPT = """
+# Encrypts the containers' traffic between the hosts' public addresses. Firewalls must pass IP protocol 50 (ESP).
+encrypt = true
 """
 
 
@@ -123,9 +130,11 @@ class Scaffold:
     def _texts(self, managers: Sequence[NewHost], workers: Sequence[NewHost]) -> dict[str, str]:
         """The text files of the new folder, by relative path."""
         groups = [(self.name, Role.MANAGER, managers), (WORKERS, Role.WORKER, workers)]
+        table = json.dumps(self.name) if "." in self.name else self.name
+        is_exposed = exposed_addresses(host.address for host in (*managers, *workers))
         texts = {
             MACHINES_FILE: _MACHINES + "---\n".join(_group(name, role, hosts) for name, role, hosts in groups if hosts),
-            CONFIG_NAME: _SETTINGS.format(name=json.dumps(self.name) if "." in self.name else self.name),
+            CONFIG_NAME: _SETTINGS.format(name=table, encrypt=_ENCRYPT if is_exposed else ""),
         }
         texts |= {name: text for name, text in _ATTRIBUTES.items() if not os.path.lexists(self.path / name)}
         if self.email:

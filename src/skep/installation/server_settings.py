@@ -60,7 +60,7 @@ _SET_BY_INSTALL: Final = (
     *("store", "store_tls", "store_key", "server_name", "peer_listen", "advertise"),
 )
 """The settings that `skep install` decides, and the folder therefore must not have."""
-_SWITCHES: Final = ("alerts",)
+_SWITCHES: Final = ("alerts", "encrypt")
 """The settings that only an installed server has. It gets them in its table `[installation]`."""
 _ENGINE_ACCESS_SETTINGS: Final = ("endpoints", "node_endpoint", "cert_path", "tlscacert", "tlscert", "tlskey")
 _RECEIVER_FILES: Final = ("url_file", "heartbeat_file", "secret_file")
@@ -116,6 +116,11 @@ class FolderSettings:
         """The names of the receivers that are no heartbeats."""
         tables = _tables(self.document.get("notify"))
         return sorted(name for name, table in tables if not any(key.startswith("heartbeat") for key in table))
+
+    @property
+    def encrypt(self) -> bool | None:
+        """Whether the overlay networks are encrypted. None if the folder has not decided."""
+        return self.switches.get("encrypt")
 
     @property
     def lacks_receiver(self) -> bool:
@@ -256,7 +261,7 @@ class _Reader:
 
     def _switches(self) -> dict[str, bool]:
         """Take the `_SWITCHES` out of the document, and return them."""
-        given = {key: self._document.pop(key) for key in _SWITCHES if key in self._document}
+        given: dict[str, bool] = {key: self._document.pop(key) for key in _SWITCHES if key in self._document}
         for key in (key for key, value in given.items() if not isinstance(value, bool)):
             self._add_fault(key, "must be true or false, without quotes")
         return given

@@ -32,6 +32,7 @@ def wanted_by(folder: Folder, settings: FolderSettings, version: str, build: str
         store_key_sha256=hashlib.sha256(settings.files[KEY_FILE]).hexdigest(),
         source=settings.source,
         firewall=settings.firewall,
+        encrypt=settings.encrypt,
         log_days=settings.log_days,
         created_groups=created_groups(folder.machines()),
     )

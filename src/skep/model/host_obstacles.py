@@ -6,13 +6,13 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, order=True)
 class HostPort:
-    """A port of a host."""
+    """A port of a host. The number is 0 in a protocol without ports."""
 
     number: int
     protocol: str = "tcp"
 
     def __str__(self) -> str:
-        return f"{self.number}/{self.protocol}"
+        return f"{self.number}/{self.protocol}" if self.number else self.protocol.upper()
 
 
 @dataclass(frozen=True, slots=True)

@@ -95,6 +95,7 @@ class HostRecord:
     node_id, swarm_id, machine_id: empty until it has joined.
     leaving: its group has begun to remove or demote it.
     is_untested: its overlay has not passed a test since it joined. `overlay_fault` is the last failure of that test.
+    is_encryption_tested: such a test has had an encrypted network, and has passed or was given up.
     """
 
     address: str
@@ -108,6 +109,7 @@ class HostRecord:
     leaving: bool = False
     is_untested: bool = False
     overlay_fault: Finding | None = None
+    is_encryption_tested: bool = False
 
     @property
     def is_free_to_move(self) -> bool:

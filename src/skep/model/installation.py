@@ -122,7 +122,7 @@ class SwarmState:
     has_quorum: this manager has just read from the Swarm.
     stores: the controller names of skep's stores in the Swarm. None means unknown.
     controllers: the controller names in the labels of its services. Empty without a quorum.
-    published: the ports of those services.
+    published: the ports of those services. `plain_networks` are their overlay networks without encryption.
     error: why the membership or the stores are unknown.
     has_autolock: this manager's key is encrypted. Known also without a quorum.
     """
@@ -138,6 +138,7 @@ class SwarmState:
     controllers: tuple[str, ...] = ()
     published: frozenset[HostPort] = frozenset()
     has_autolock: bool = False
+    plain_networks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ class Installed:
     build: of its program. Only `skep serve` fills it in.
     revoked: the names whose certificates the installation's folder has revoked.
     wants_alerts: false if the folder says `alerts = false`, and so accepts a site without a receiver.
+    encrypt: that setting of the folder, or None if it has not decided.
     """
 
     name: str
@@ -23,6 +24,7 @@ class Installed:
     build: str = ""
     revoked: frozenset[str] = frozenset()
     wants_alerts: bool = True
+    encrypt: bool | None = None
 
 
 def names_in(text: str) -> frozenset[str]:

@@ -38,7 +38,8 @@ def read_installed(table: object, config: Path, faults: list[Fault]) -> Installe
                 files[CONFIG_FILE] = config.read_bytes()
                 revoked = names_in(files.get(REVOKED_FILE, b"").decode())
                 own = Installed(name, address, digest_of(files), LOGINS_FILE in files, revoked=revoked)
-                return replace(own, wants_alerts=switches.get("alerts") is not False)
+                encrypt = bool(switches["encrypt"]) if "encrypt" in switches else None
+                return replace(own, wants_alerts=switches.get("alerts") is not False, encrypt=encrypt)
             except (OSError, ValueError) as error:
                 message = f"a file of this server cannot be read: {error}. Run `skep install`"
         case _:

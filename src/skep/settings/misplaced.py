@@ -6,7 +6,7 @@ from typing import Any, Final
 from skep.model.errors import Fault
 from skep.settings.definitions import SETTINGS
 
-_FOLDER_SETTINGS: Final = ("firewall", "firewall_allow", "builder", "build_record", "log_days", "alerts")
+_FOLDER_SETTINGS: Final = ("firewall", "firewall_allow", "builder", "build_record", "log_days", "alerts", "encrypt")
 """The settings that only an installation's folder has."""
 _TOP_LEVEL: Final = frozenset((*_FOLDER_SETTINGS, *(row.name for row in SETTINGS if not row.repeated)))
 _NAMED_TABLES: Final = ("clusters", "notify", "repositories", "registries")

@@ -1,7 +1,7 @@
 """The routes of `skep install` and `skep resume`."""
 
 from collections.abc import Callable, Sequence
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from fastapi import APIRouter, Request
 from pydantic import Base64Bytes, Field
@@ -13,14 +13,18 @@ from skep.api.requests import who
 from skep.api.routes.backups import TIME_S_MAX
 from skep.api.routes.files import Large
 from skep.api.schemas import Body, list_schema, response_schema
+from skep.controller.doctor.encryption import Encryption
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
 from skep.model.defaults import DefaultsName
+from skep.model.encryption import EncryptionView
 from skep.model.errors import RefusedError
 from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
 from skep.model.rebuild import RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
 from skep.model.spec import StackSpec
 from skep.specs.parse import parse
+
+T = TypeVar("T")
 
 
 class ServersBody(Body):
@@ -88,18 +92,37 @@ class RebuildBody(Body):
         )
 
 
-def installation_router(feature: InstallationFeature | None, pause: PauseFeature, parser: FileParser) -> APIRouter:
-    """The routes below /v1/installation. `feature` is None unless the server is installed."""
+def installation_router(
+    feature: InstallationFeature | None, encryption: Encryption | None, pause: PauseFeature, parser: FileParser
+) -> APIRouter:
+    """The routes below /v1/installation. `feature` and `encryption` are None unless the server is installed."""
     router = APIRouter(tags=["installation"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 502))
 
     def installed() -> InstallationFeature:
-        if feature is None:
-            raise RefusedError("this server was not set up by `skep install`")
-        return feature
+        return _required(feature)
 
     _add_install_routes(router, installed)
+    _add_encryption_routes(router, encryption)
     _add_rebuild_routes(router, installed, pause, parser)
     return router
+
+
+def _required(part: T | None) -> T:
+    if part is None:
+        raise RefusedError("this server was not set up by `skep install`")
+    return part
+
+
+def _add_encryption_routes(router: APIRouter, encryption: Encryption | None) -> None:
+    @router.get("/encryption", response_model=response_schema(EncryptionView), operation_id="get_encryption")
+    async def show() -> EncryptionView:
+        """Show whether encrypted traffic has passed between the hosts."""
+        return await _required(encryption).view()
+
+    @router.post("/encryption", response_model=response_schema(EncryptionView), operation_id="test_encryption")
+    async def test() -> EncryptionView:
+        """Begin a new test of the hosts that have not passed."""
+        return await _required(encryption).repeat_tests()
 
 
 def _add_install_routes(router: APIRouter, installed: Callable[[], InstallationFeature]) -> None:

@@ -25,15 +25,16 @@ from skep.installation.receiver_setup import ReceiverSetup, receiver_faults
 from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import Secrets, key_path
 from skep.model.errors import Fault, InvalidError
-from skep.planner.doctor.public_traffic import ENCRYPTION_ADVICE, traffic_warning
+from skep.planner.doctor.public_traffic import exposed_addresses
 from skep.specs.endpoints import is_address, without_password
 from skep.specs.ssh_hosts import address_fault, login_fault, login_target
 
 USUAL_MANAGERS = 3
 """The default number of managers. With fewer hosts there is one: two would stop the Swarm if either failed."""
 
-_PRIVATE_ADVICE = (
-    "Use your provider's private network: before you install, delete the new files, and repeat this command with "
+_ENCRYPTION_WARNING = (
+    "the hosts' addresses are public, so skep.toml has `encrypt = true`. Your provider's firewall must pass IP "
+    "protocol 50 (ESP). For a private network, delete the new files, and repeat this command with "
     "USER@HOST=PRIVATE_ADDRESS"
 )
 
@@ -157,8 +158,7 @@ def _checked_hosts(request: _Request, scaffold: Scaffold) -> list[NewHost]:
 
 
 def _traffic_warning(hosts: Sequence[NewHost]) -> str:
-    warning = traffic_warning(host.address for host in hosts)
-    return f"{warning}. {_PRIVATE_ADVICE}. Without one, {ENCRYPTION_ADVICE}" if warning else ""
+    return _ENCRYPTION_WARNING if exposed_addresses(host.address for host in hosts) else ""
 
 
 def _complete(folder: Folder, bucket: str | None, *, alerts: bool) -> None:

@@ -10,6 +10,7 @@ from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
+from skep.cli.install.encryption import await_encryption, unfinished_encryption
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.records import RecordExchange
@@ -196,7 +197,8 @@ class ApiLeader:
         """The plan's lines for work that an install would do without any step on a host."""
         try:
             record = [] if is_recorded(client, self.build) else ["record the servers of an interrupted install"]
-            return [*record, *self.machines.late(client)]
+            networks = unfinished_encryption(client) if self.settings.encrypt else []
+            return [*record, *self.machines.late(client), *networks]
         except CommandError as error:
             return [f"The state of the servers and groups could not be read: {plain(str(error))}"]
 
@@ -234,6 +236,9 @@ class ApiLeader:
         self.handover.pause_if_new(client)
         self.handover.hold(client, expect)
         unstored = store_revocations(client, self.settings.revoked)
+        if self.settings.encrypt is not None:
+            await_encryption(client)
+            require_lock()
         if self.exchange and not self.rebuilder:
             self._exchange_records(client, self.exchange)
         announce_or_warn(client, self.settings.name, builds_of(self.stacks))

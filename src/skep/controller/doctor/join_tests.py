@@ -1,6 +1,7 @@
 """Tests the overlay of each host that has joined. A node is Ready even if it cannot reach the other nodes' containers.
 
-The host's record says that the test is owed, so a new leader makes up for it.
+The host's record says that the test is owed, so a new leader makes up for it. While skep encrypts its overlays, each
+host also owes one test of those, including the first host, and those that joined earlier.
 """
 
 import math
@@ -31,6 +32,7 @@ ATTEMPTS = 3
 """A test that gives no result this often is given up."""
 
 _NO_IMAGE = Finding(Check.OVERLAY, CheckResult.UNKNOWN, "the image of the setting backup_image is not available")
+_NOT_MADE = Finding(Check.OVERLAY, CheckResult.UNKNOWN, "it is down or drained, or the test could not start")
 
 
 class JoinTests:
@@ -56,17 +58,36 @@ class JoinTests:
         self._due_s: dict[str, float] = {}
         """The monotonic time of each node's next test."""
         self._attempts = Counter[str]()
+        self._results: dict[str, Finding] = {}
+        """The result of each node's last turn, since `repeat`."""
         hosts.roster.listeners.append(self._alarm.ring)
 
     def start(self) -> None:
         self._supervisor.repeat(TITLE, self._step, self._alarm)
+
+    def repeat(self) -> None:
+        """Forget the results, and make the tests that are still owed at once."""
+        self._results.clear()
+        self._due_s.clear()
+        self._alarm.ring()
+
+    async def results(self, cluster: str) -> list[Finding] | None:
+        """The findings of the hosts that have not passed. None while a host awaits its turn."""
+        hosts = (await self._hosts.roster.of(cluster)).values()
+        if any(self._owes_test(host) and host.node_id not in self._results for host in hosts):
+            return None
+        found = ((host, self._results.get(host.node_id)) for host in hosts)
+        return [replace(one, node=host.address) for host, one in found if one and one.result is not CheckResult.OK]
+
+    def _owes_test(self, host: HostRecord) -> bool:
+        return host.is_untested or (self._facts.encrypts and bool(host.node_id) and not host.is_encryption_tested)
 
     async def report(self) -> dict[str, list[HostRecord]]:
         """Publish the stored faults. Returns the untested hosts by cluster."""
         untested = {}
         problems = []
         for cluster in sorted(await self._hosts.clusters.names()):
-            if hosts := [host for host in (await self._hosts.roster.of(cluster)).values() if host.is_untested]:
+            if hosts := list(filter(self._owes_test, (await self._hosts.roster.of(cluster)).values())):
                 untested[cluster] = hosts
             if faults := [host.overlay_fault for host in hosts if host.overlay_fault]:
                 problems.append(join_problem(cluster, faults, RETEST_S))
@@ -86,14 +107,16 @@ class JoinTests:
             self._supervisor.forget(TITLE, cluster)
         for cluster, hosts in untested.items():
             if any(self._due_s[host.node_id] <= now_s for host in hosts):
+                results = {host.node_id: host.overlay_fault or _NOT_MADE for host in hosts}
                 with self._supervisor.guard(TITLE, cluster):
-                    await self._test(cluster, hosts)
+                    results |= await self._test(cluster, hosts)
+                self._results |= results
                 self._due_s |= {host.node_id: self._clock.monotonic_s() + RETEST_S for host in hosts}
         next_due_s = min(self._due_s.values(), default=math.inf)
         return self._clock.wall_s() + next_due_s - self._clock.monotonic_s()
 
-    async def _test(self, cluster: str, hosts: Sequence[HostRecord]) -> None:
-        """Test these hosts of one cluster, and store the results.
+    async def _test(self, cluster: str, hosts: Sequence[HostRecord]) -> dict[str, Finding]:
+        """Test these hosts of one cluster, and store the results. Returns them by node ID.
 
         A node that is drained or down gets its test later. A Swarm's only node needs none.
         """
@@ -101,13 +124,16 @@ class JoinTests:
         able = {id for id, node in nodes.items() if not absence(node)}
         ready = {host.node_id: host for host in hosts if host.node_id in able and not host.leaving}
         if len(nodes) == 1:
-            for host in ready.values():
-                await self._store(cluster, host, None)
-        elif ready and len(able) > 1:
-            can_probe = await self._facts.has_image(cluster)
-            found = await self._facts.overlays_of(cluster, ready) if can_probe else dict.fromkeys(ready, _NO_IMAGE)
-            for id, finding in found.items():
-                await self._judge(cluster, ready[id], finding)
+            for host in (host for host in ready.values() if host.is_untested):
+                await self._store(cluster, host, None, has_peer=False)
+            return dict.fromkeys(nodes, Finding(Check.OVERLAY, CheckResult.OK, "it is the only node"))
+        if not ready or len(able) < 2:
+            return {}
+        can_probe = await self._facts.has_image(cluster)
+        found = await self._facts.overlays_of(cluster, ready) if can_probe else dict.fromkeys(ready, _NO_IMAGE)
+        for id, finding in found.items():
+            await self._judge(cluster, ready[id], finding)
+        return found
 
     async def _judge(self, cluster: str, host: HostRecord, finding: Finding) -> None:
         """Store a test's result, or give up after ATTEMPTS without one. Only a test that passes ends a known fault."""
@@ -119,12 +145,13 @@ class JoinTests:
             await self._hosts.events.announce(str(Key(Kind.GROUP, host.group)), "OverlayNotTested", text)
             await self._store(cluster, host, None)
 
-    async def _store(self, cluster: str, host: HostRecord, fault: Finding | None) -> None:
+    async def _store(self, cluster: str, host: HostRecord, fault: Finding | None, *, has_peer: bool = True) -> None:
         """Record the host as tested. With a `fault`, it stays untested, so that the test is repeated."""
 
         def tested(now: HostRecord | None) -> HostRecord | None:
             if now is None or now.node_id != host.node_id:
                 return now
-            return replace(now, is_untested=fault is not None, overlay_fault=fault)
+            was_encrypted = self._facts.encrypts and has_peer and fault is None
+            return replace(now, is_untested=fault is not None, overlay_fault=fault, is_encryption_tested=was_encrypted)
 
         await self._hosts.roster.update(cluster, host.address, tested)

@@ -168,7 +168,7 @@ class Core(Feature):
         hold = partial(hold_of_run, self.marks, catalog)
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
-        self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock)
+        self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock, options.encrypts)
         engine_of = self.node_engines.if_known
         files = FileSearch(self.node_facts, engine_of)
         early = EarlySearches(files, self.supervisor, clock)

@@ -81,6 +81,11 @@ class Options:
     source: SourceOptions | None = None
     limits: Limits = field(default_factory=Limits)
 
+    @property
+    def encrypts(self) -> bool:
+        """Whether new overlay networks are encrypted."""
+        return self.installed is not None and self.installed.encrypt is True
+
 
 async def _no_engine(which: ImageName) -> str:
     raise NotFoundError("this server has no engine to build images on")

@@ -47,7 +47,7 @@ class DoctorFeature(Feature):
             installation.firewalls.findings if installation else None,
         )
         self._scheduler = core.scheduler(DoctorSchedules(self.doctor))
-        self._join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
+        self.join_tests = JoinTests(core.hosts.parts, core.node_facts, core.supervisor, core.publish)
         self._forwarding: ForwardingWatch | None = None
         if world.host_control:
             previous = core.status.monitor.previous
@@ -64,11 +64,11 @@ class DoctorFeature(Feature):
 
     async def begin(self, *, is_restored: bool) -> None:
         await self.doctor.records.begin()
-        await self._join_tests.report()
+        await self.join_tests.report()
 
     def start(self, supervisor: Supervisor) -> None:
         self._scheduler.start()
-        self._join_tests.start()
+        self.join_tests.start()
         if self._forwarding:
             self._forwarding.start(supervisor)
         if self._watches_disks:

@@ -151,7 +151,7 @@ class Objects:
         catalog = core.catalog
         clusters = world.clusters
         static = world.static
-        drivers = ObjectDrivers(clusters, static, core.node_engines.if_known)
+        drivers = ObjectDrivers(clusters, static, core.node_engines.if_known, encrypts=core.options.encrypts)
         objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
         surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
         images = StackImages(

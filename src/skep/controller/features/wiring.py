@@ -119,7 +119,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         builds,
         ChartFeature(core),
         UnsavedFeature(core, urls.holds),
-        ExposureFeature(core),
+        ExposureFeature(core, doctor),
     )
     _connect(features)
     return features

@@ -40,7 +40,7 @@ WITNESSES = 3
 class NodeFacts:
     """Answers questions about the nodes of a Swarm by running probes, which are temporary jobs, on them.
 
-    UnavailableError and NotReadyError mean that no manager responds.
+    UnavailableError and NotReadyError mean that no manager responds. `encrypts`: skep encrypts new overlay networks.
     """
 
     jobs: Jobs
@@ -48,6 +48,7 @@ class NodeFacts:
     group_images: GroupImages
     image: HelperImage
     clock: Clock
+    encrypts: bool
 
     # --- Readings
 
@@ -115,7 +116,8 @@ class NodeFacts:
         async with self.probes.turn(cluster) as prefix:
             async with self.jobs.manager(cluster) as manager:
                 image = await self._image(cluster, manager)
-            yield ProbeSession(self.jobs, self.probes, self.clock, cluster, prefix, image, await self._nodes(cluster))
+            nodes = await self._nodes(cluster)
+            yield ProbeSession(self.jobs, self.probes, self.clock, cluster, prefix, image, nodes, self.encrypts)
 
     async def has_image(self, cluster: str) -> bool:
         """Whether the manager has the image of the probes, or its registry does. This creates nothing."""

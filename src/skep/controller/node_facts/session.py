@@ -30,7 +30,8 @@ UPDATE_POLL_S = 2.0
 class ProbeSession:
     """Creates probe jobs in one Swarm, and returns their results by node ID. `NodeFacts.session` opens it.
 
-    The names of its jobs begin with `prefix`. `nodes` are all nodes of the Swarm.
+    The names of its jobs begin with `prefix`. `nodes` are all nodes of the Swarm. `encrypts`: skep encrypts its
+    new overlay networks.
     """
 
     jobs: Jobs
@@ -40,6 +41,7 @@ class ProbeSession:
     prefix: str
     image: str
     nodes: Sequence[Node]
+    encrypts: bool
 
     async def read(
         self, nodes: Sequence[Node], name: str, job: Callable[[Target], JsonObject], parse: Parser[T]
@@ -66,7 +68,7 @@ class ProbeSession:
         async with self.jobs.manager(self.cluster) as manager:
             networks = await manager.cluster_objects("network")
             services = await manager.services()
-        kinds = network_kinds(subnets.live_usage(networks, services).in_use())
+        kinds = network_kinds(subnets.live_usage(networks, services).in_use(), encrypts=self.encrypts)
         if unfinished:
             names = ", ".join(service.name for service in unfinished)
             why = NoReport(Obstacle.UPDATE, f"the test would force the unfinished update of {names} on all replicas")

@@ -10,6 +10,7 @@ from typing import get_args
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
+from skep.model.encryption import encrypted
 from skep.model.engine import ClusterKind, Container, Node, Volume
 from skep.model.errors import NotReadyError, SkepError
 from skep.model.holds import without_carriers
@@ -31,7 +32,7 @@ async def _no_engine(cluster: str, node: Node) -> None:
 class ObjectDrivers:
     """Provides the driver that manages networks, configs and secrets on each kind of cluster.
 
-    `engine_of` finds the engine of a cluster's node, if it has an endpoint.
+    `engine_of` finds the engine of a cluster's node, if it has an endpoint. `encrypts`: overlays are encrypted.
     """
 
     def __init__(
@@ -39,7 +40,10 @@ class ObjectDrivers:
         clusters: ClusterRegistry,
         static: StaticClusters,
         engine_of: Callable[[str, Node], Awaitable[Engine | None]] = _no_engine,
+        *,
+        encrypts: bool = False,
     ) -> None:
+        self._encrypts = encrypts
         self._clusters = clusters
         self._static = static
         self._engine_of = engine_of
@@ -48,7 +52,8 @@ class ObjectDrivers:
         """Return the driver for a stack. Raises NotReadyError if the cluster is unreachable or not formed yet."""
         snapshot = await self._static.snapshot(cluster) if self._static.has(cluster) else None
         if snapshot is None or snapshot.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
-            return SwarmObjects(await self._clusters.manager(cluster), partial(self._engine_of, cluster))
+            manager = await self._clusters.manager(cluster)
+            return SwarmObjects(manager, partial(self._engine_of, cluster), encrypts=self._encrypts)
         engine = snapshot.engines[0]
         refusal = stack_refusal(snapshot.engines)
         if refusal or not engine.answers:
@@ -63,8 +68,11 @@ class ObjectDrivers:
 class SwarmObjects:
     """Implements ports.ObjectDriver through a Swarm manager."""
 
-    def __init__(self, manager: Engine, engine_of: Callable[[Node], Awaitable[Engine | None]]) -> None:
+    def __init__(
+        self, manager: Engine, engine_of: Callable[[Node], Awaitable[Engine | None]], *, encrypts: bool = False
+    ) -> None:
         self._manager = manager
+        self._encrypts = encrypts
         self._engine_of = engine_of
 
     async def objects(self) -> Sequence[ClusterObject]:
@@ -118,7 +126,7 @@ class SwarmObjects:
         return ()
 
     def network_body(self, body: JsonObject) -> JsonObject:
-        return body
+        return encrypted(body) if self._encrypts else body
 
     async def has_content(self, data: ClusterObject, content: bytes) -> bool:
         return await self._manager.has_content(data, content)

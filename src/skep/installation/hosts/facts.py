@@ -22,6 +22,7 @@ from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.log_keeper import log_keeper
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
+from skep.model.encryption import ENCRYPTED_OPTION
 from skep.model.errors import shortened
 from skep.model.host_networks import own_addresses
 from skep.model.host_obstacles import HostObstacles, HostPort
@@ -214,7 +215,7 @@ def _swarm_info(root: Facts) -> dict[str, Any]:
 
 
 def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
-    """Add a manager's listing of skep's stores, controllers and ports. Its last line is the listing's exit code."""
+    """Add a manager's listing of skep's stores, controllers, ports and networks. Its last line is an exit code."""
     output, _, exit_code = listing.rpartition("\n")
     if exit_code != "0":
         return replace(swarm, error=shortened(output, 300) or "the Swarm does not respond")
@@ -226,7 +227,16 @@ def _with_stores(swarm: SwarmState, listing: str) -> SwarmState:
         stores=_names_in("store", output),
         controllers=_names_in("controller", output),
         published=frozenset(HostPort(port.get("PublishedPort", 0), port.get("Protocol", "tcp")) for port in ports),
+        plain_networks=_plain_networks(output),
     )
+
+
+def _plain_networks(listing: str) -> tuple[str, ...]:
+    """The names of the listing's overlays that a service has joined, and that are not encrypted."""
+    joined = _names_in("joined", listing)
+    overlays = (line.split(" ", 2) for line in _names_in("overlay", listing))
+    used = ((name, json.loads(options) or {}) for id, name, options in overlays if id in joined)
+    return tuple(sorted(name for name, options in used if ENCRYPTED_OPTION not in options))
 
 
 def _names_in(kind: str, listing: str) -> tuple[str, ...]:

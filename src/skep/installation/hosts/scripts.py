@@ -211,8 +211,12 @@ stores() {
         services=$(timeout 30 docker service ls --quiet --filter label=skep.controller)
     code=$?
     format='controller {{index .Spec.Labels "skep.controller"}}{{println}}endpoint {{json .Spec.EndpointSpec}}'
-    # A job's service may be gone by now.
+    format=$format'{{range .Spec.TaskTemplate.Networks}}{{println}}joined {{.Target}}{{end}}'
+    format=$format'{{range .Endpoint.VirtualIPs}}{{println}}joined {{.NetworkID}}{{end}}'
+    # A job's service or network may be gone by now.
     [ -z "${services-}" ] || timeout 30 docker service inspect --format "$format" $services
+    [ -z "${services-}" ] || timeout 30 docker network ls --quiet --filter driver=overlay |
+        xargs -r timeout 30 docker network inspect --format 'overlay {{.ID}} {{.Name}} {{json .Options}}'
     echo $code
 }
 other_servers() {

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.doctor import Check, CheckResult, Finding, NoReport
+from skep.model.encryption import is_encrypted
 from skep.model.engine import Node
 from skep.model.json import object_at
 from skep.model.stack_objects import ClusterObject
@@ -22,7 +23,6 @@ ATTEMPTS = 2
 """A fault counts once this many attempts have failed after every probe has started."""
 
 MTU_OPTION = "com.docker.network.driver.mtu"
-ENCRYPTED_OPTION = "encrypted"
 
 DEFAULT_MTU = 1500
 """The MTU that Docker assumes of the nodes' own network. It subtracts the size of its headers."""
@@ -46,13 +46,15 @@ class NetworkKind:
         return ", ".join(filter(None, words))
 
 
-def network_kinds(networks: Collection[ClusterObject]) -> list[NetworkKind]:
-    """The kinds of these overlay networks, or else the default one."""
-    names = defaultdict(list)
+def network_kinds(networks: Collection[ClusterObject], *, encrypts: bool = False) -> list[NetworkKind]:
+    """The kinds of these overlay networks, or else the default one. If skep `encrypts` new ones, one kind is so."""
+    names: defaultdict[tuple[bool, int], list[str]] = defaultdict(list)
     for network in networks:
         options = object_at(network.spec, "Options")
         mtu = str(options.get(MTU_OPTION))
-        names[ENCRYPTED_OPTION in options, int(mtu) if mtu.isdecimal() else 0].append(network.name)
+        names[is_encrypted(network.spec), int(mtu) if mtu.isdecimal() else 0].append(network.name)
+    if encrypts and not any(is_so for is_so, _ in names):
+        names[True, 0] = []
     return [NetworkKind(*key, tuple(sorted(names[key]))) for key in sorted(names)] or [NetworkKind()]
 
 
@@ -175,8 +177,8 @@ def _packets(kind: NetworkKind, node: Node, silent: list[str], narrow: Mapping[s
         advice = "open UDP port 4789, or the Swarm's own data path port, between the nodes"
         if kind.is_encrypted:
             advice = (
-                "allow IP protocol 50 (ESP) and UDP port 4789 between the nodes. They also need the kernel module "
-                "esp4, and should run one Engine version"
+                "allow IP protocol 50 (ESP) and UDP port 4789 between the nodes, also in your provider's firewall. "
+                "They need the kernel module esp4, and no Docker from 29.0 to 29.2.0"
             )
         detail = f"no packets pass between it and {listing(silent)}"
         return on_node(Check.OVERLAY, node, CheckResult.FAILED, detail, advice)

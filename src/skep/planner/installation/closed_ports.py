@@ -9,6 +9,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from itertools import permutations
 
+from skep.model.encryption import ESP
 from skep.model.firewall import DATA_PORT, GOSSIP_PORT, LASTING_RULES_ADVICE, MANAGER_PORT, PEER_PORT, iptables_command
 from skep.model.host_obstacles import HostObstacles, HostPort
 from skep.model.installation import HostState, Membership
@@ -38,6 +39,9 @@ def _new_ports(survey: InstallationSurvey, source: HostState, target: HostState)
     if one_joins and not data_paths(survey.hosts):  # a separate data path has other addresses
         data_port = next((host.traffic.data_port for host in survey.hosts if host.traffic.data_port), DATA_PORT)
         yield HostPort(data_port, "udp")
+    # A firewall that tracks connections passes the test's ESP, which both ends send, and drops it after a pause.
+    if survey.wanted.encrypt and (one_joins or survey.plain_networks) and not data_paths(survey.hosts):
+        yield HostPort(0, ESP)
     has_usual_port = target.traffic.manager_ports <= {MANAGER_PORT}
     if target.address in managers and has_usual_port and (one_joins or not is_manager(target)):
         yield HostPort(MANAGER_PORT)
@@ -94,10 +98,11 @@ def _opening(rules: InputRules, tool: str, packets: Sequence[Packet]) -> str:
     source = packets[0].source
     protocol = packets[0].port.protocol
     ports = ",".join(str(packet.port.number) for packet in packets)
+    match, place = ("", "") if protocol == ESP else (f" -m multiport --dports {ports}", f" port {ports}")
     if not all(map(rules.can_ufw_admit, packets)):
-        return f"{tool} -I INPUT -s {source} -p {protocol} -m multiport --dports {ports} -m comment {_MARK} -j ACCEPT"
+        return f"{tool} -I INPUT -s {source} -p {protocol}{match} -m comment {_MARK} -j ACCEPT"
     verb = "prepend allow" if any(map(rules.has_ufw_denial, packets)) else "allow"
-    return f"ufw {verb} from {source} to any port {ports} proto {protocol}"
+    return f"ufw {verb} from {source} to any{place} proto {protocol}"
 
 
 def unread_firewall_notes(survey: InstallationSurvey, found: Mapping[str, HostObstacles]) -> Iterator[str]:

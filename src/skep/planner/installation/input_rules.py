@@ -9,6 +9,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
+from skep.model.encryption import ESP
 from skep.model.host_obstacles import HostPort
 
 _UFW_RULES = "ufw-user-input"
@@ -107,5 +108,7 @@ def _meets(packet: Packet, option: str, value: str) -> bool | None:
     is_from_a_service = option == "--sport" and int(value) < 1024
     if is_local or is_from_a_service:
         return False
+    if option == "-p" and value.isdecimal():
+        return value == "50" and packet.port.protocol == ESP
     facts = {"-p": packet.port.protocol, "--ctstate": "NEW", "--state": "NEW", "--dst-type": "LOCAL"}
     return facts[option] in value.split(",") if option in facts else None

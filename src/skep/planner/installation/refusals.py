@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from skep.model.hosts import Install
 from skep.model.installation import Database, HostState, Membership, StoreKind
+from skep.planner.doctor.public_traffic import ACCEPT_PLAIN, RECIPE, exposed_addresses
 from skep.planner.installation.stamps import last_stamp, old_folder_refusal
 from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, is_split, named, platform_of
 
@@ -34,6 +35,7 @@ def refusals(survey: InstallationSurvey) -> list[str]:
         *_copied_folder(survey),
         *_open_rebuild(survey),
         *_undecided_firewall(survey),
+        *_plain_traffic(survey),
     ]
 
 
@@ -54,6 +56,26 @@ def _undecided_firewall(survey: InstallationSurvey) -> Iterator[str]:
             f"the firewall would keep new machines of {', '.join(wanted.created_groups)} out of the Swarm. At the top "
             'of skep.toml, write their subnet, as in `firewall_allow = ["10.1.0.0/24"]`. If another firewall closes '
             "the cluster's ports, write `firewall = false`"
+        )
+
+
+def _plain_traffic(survey: InstallationSurvey) -> Iterator[str]:
+    """Refuse a public host that would begin to talk in the clear, unless the folder accepts that."""
+    wanted = survey.wanted
+    exposed = exposed_addresses(wanted.listed)
+    joining = named(h for h in survey.listed if h.address in exposed and h.swarm.membership is Membership.NONE)
+    if not joining or wanted.encrypt is False or survey.is_emergency:
+        return
+    risk = f"others could read and forge the containers' traffic to the public address of {joining}"
+    if plain := survey.plain_networks:
+        yield (
+            f"{risk}, on {', '.join(plain)}. Use your provider's private network. Or unlist {joining} for now, write "
+            f"`encrypt = true` at the top of skep.toml, and follow {RECIPE}. {ACCEPT_PLAIN}"
+        )
+    elif wanted.encrypt is None:
+        yield (
+            f"{risk}. Use your provider's private network, or write `encrypt = true` at the top of skep.toml. "
+            f"{ACCEPT_PLAIN}"
         )
 
 

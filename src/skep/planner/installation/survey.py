@@ -42,6 +42,7 @@ class Wanted:
     settings: the names of the folder's settings, as in `ForeignSkep`.
     created_groups: the groups whose machines skep creates.
     log_days: how long the hosts keep logs, or 0 if they keep none.
+    encrypt: that setting, or None if the folder has not decided.
     """
 
     stamp: Stamp
@@ -58,6 +59,7 @@ class Wanted:
     firewall: FirewallOptions = field(default_factory=FirewallOptions)
     created_groups: tuple[str, ...] = ()
     log_days: int = 0
+    encrypt: bool | None = None
 
     @property
     def listed(self) -> tuple[str, ...]:
@@ -140,6 +142,11 @@ class InstallationSurvey:
     @property
     def has_quorum(self) -> bool:
         return any(host.swarm.has_quorum for host in self.hosts)
+
+    @property
+    def plain_networks(self) -> list[str]:
+        """The overlay networks without encryption that skep's services use."""
+        return sorted({name for host in self.hosts for name in host.swarm.plain_networks})
 
     @property
     def is_own(self) -> bool:

@@ -428,6 +428,11 @@ export interface EffectView {
   members: Array<string>;
 }
 
+export interface EncryptionView {
+  isPending: boolean;
+  findings: Array<Finding>;
+}
+
 export interface EngineView {
   name: string;
   endpoint: string;

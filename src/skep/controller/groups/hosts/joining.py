@@ -99,7 +99,8 @@ class Joining:
             if before and before.node_id not in ("", node_id):
                 raise RejectedError(f"the old node of {host.address} has to be removed first")
             if before and before.node_id:
-                return replace(record, is_untested=before.is_untested, overlay_fault=before.overlay_fault)
+                tested = replace(record, is_untested=before.is_untested, overlay_fault=before.overlay_fault)
+                return replace(tested, is_encryption_tested=before.is_encryption_tested)
             return replace(record, is_untested=bool(node_id and (before or not self._adopts)))
 
         await self._parts.roster.update(self._cluster, host.address, claimed)
