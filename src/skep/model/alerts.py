@@ -111,10 +111,11 @@ class Notice:
 
 @dataclass(frozen=True, slots=True)
 class DomainState:
-    """A domain or the host of a URL, and whether visitors get an answer there."""
+    """A domain or the host of a URL, and whether visitors get an answer there. `is_new`: they never have."""
 
     name: str
     state: UrlState
+    is_new: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,13 +97,29 @@ def test_many_dead_domains_leave_room_for_the_advice() -> None:
     [
         (dead("shop"), UrlState.ANSWERING, "Resolved: shop.test"),
         (dead("shop"), UrlState.STOPPED, "Still down: shop.test"),
-        (NODE_DOWN, UrlState.FAILING, "Still down: shop.test"),
+        (NODE_DOWN, UrlState.FAILING, "Resolved: node worker-2 in prod"),
         (NODE_DOWN, UrlState.STOPPED, "Resolved: node worker-2 in prod"),
     ],
 )
-def test_nothing_is_called_resolved_while_a_domain_is_down(ended: Alert, state: UrlState, title: str) -> None:
+def test_nothing_is_called_resolved_while_its_domain_is_down(ended: Alert, state: UrlState, title: str) -> None:
     sent = with_domains(message(replace(ended, state=AlertState.RESOLVED, ended_s=NOON_S)), shop=state)
     assert (title_of(sent), "Resolved" in text_of(sent)) == (title, False)
+
+
+@pytest.mark.parametrize(
+    ("ended", "is_new", "title"),
+    [
+        (["shop"], False, "Resolved: shop.test"),
+        (["shop", "staging"], True, "Resolved: shop.test"),
+        (["shop", "staging"], False, "Still down: staging.test"),
+        (["staging"], True, "Still down: staging.test"),
+    ],
+)
+def test_another_sites_first_deploy_hides_no_recovery(ended: list[str], is_new: bool, title: str) -> None:
+    alerts = (replace(dead(name), state=AlertState.RESOLVED, ended_s=NOON_S) for name in ended)
+    domains = (DomainState("staging.test", UrlState.FAILING, is_new), DomainState("shop.test", UrlState.ANSWERING))
+    sent = replace(message(*alerts), domains=domains)
+    assert (title_of(sent), "No answer: staging.test" in text_of(sent)) == (title, True)
 
 
 def test_a_url_gets_no_capital_letter() -> None:

@@ -244,7 +244,7 @@ def _domain_states(domains: Sequence[DomainView]) -> tuple[DomainState, ...]:
     states: dict[str, DomainState] = {}
     known = [domain for domain in domains if not domain.is_held]  # a hold ends within a minute, either way
     for domain in sorted(known, key=lambda domain: (_WORST_FIRST.index(domain.state), domain.name)):
-        states.setdefault(domain.name, DomainState(domain.name, domain.state))
+        states.setdefault(domain.name, DomainState(domain.name, domain.state, is_new=not domain.has_answered))
     return tuple(states.values())
 
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import accumulate
 
-from skep.model.alerts import Alert, AlertState, Message, Notice
+from skep.model.alerts import Alert, AlertState, DomainState, Message, Notice
 from skep.model.durations import duration_text
 from skep.model.urls import UrlState
 from skep.planner.alerts.folding import folded
@@ -87,10 +87,18 @@ def title_of(message: Message) -> str:
 
 
 def still_down(message: Message) -> list[str]:
-    """The domains for which nothing in the message may be called resolved: dead ones, and those of ended problems."""
+    """The domains of ended problems that do not answer, so that nothing in the message may be called resolved.
+
+    One that has never answered does not hide the recovery of another.
+    """
     ended = {name for alert in in_state(message, AlertState.RESOLVED) for name in alert.domains}
-    silent = (domain for domain in message.domains if domain.state is not UrlState.ANSWERING)
-    return [domain.name for domain in silent if domain.state is UrlState.FAILING or domain.name in ended]
+    silent = [domain for domain in _silent(message) if domain.name in ended]
+    has_recovery = len(silent) < len(ended)
+    return [domain.name for domain in silent if not (domain.is_new and has_recovery)]
+
+
+def _silent(message: Message) -> list[DomainState]:
+    return [domain for domain in message.domains if domain.state is not UrlState.ANSWERING]
 
 
 def _domain_news(message: Message) -> str:
@@ -103,7 +111,8 @@ def _domain_news(message: Message) -> str:
     if not names:
         return ""
     if state is AlertState.RESOLVED:
-        return f"Resolved: {listing(names)}"
+        silent = {domain.name for domain in _silent(message)}
+        return f"Resolved: {listing([name for name in names if name not in silent])}"
     return f"{'Needs' if state is AlertState.NEW else 'Still needs'} you: {no_answer(names)}"
 
 
