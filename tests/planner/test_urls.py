@@ -157,7 +157,7 @@ def test_a_url_replaces_the_check_of_its_own_domain(url: str, expected: list[tup
         (
             result(SILENT, SILENT, GOOD),
             "answering",
-            "DNS leads to no working proxy. Point it at a host that has one: n1",
+            "DNS leads to no working proxy. Point it at n1",
         ),
         (result(FOREIGN, GOOD), "answering", "Through DNS, skep got"),
         (result(BAD, GOOD), "answering", "Only some requests fail"),

@@ -6,7 +6,7 @@ from skep.model.overview import Attention, Overview, ProblemView
 from skep.model.urls import DomainView, ProxyView, UrlState, UrlView
 from tests.cli.top.overviews import NOW_S, healthy
 
-ADVICE = "DNS leads to no working proxy. Point it at a host that has one: mgr-2 (10.0.0.2), mgr-3 (10.0.0.3)."
+ADVICE = "DNS leads to no working proxy. Point it at mgr-2 (10.0.0.2) or mgr-3 (10.0.0.3)."
 PROXIES = tuple(ProxyView(f"mgr-{number}", f"10.0.0.{number}", True) for number in (1, 2, 3))
 
 

@@ -86,7 +86,7 @@ def test_it_is_one_problem_whose_steps_end_the_outage(
         assert all(text_of(message).count("To do:") == 1 for message in site.messages())
 
         if is_in_dns:
-            site.probes.dns["shop.test"] = re.search(r"a host that has one: ([\d.]+\d)", lead.advice)[1]
+            site.probes.dns["shop.test"] = re.search(r"Point it at ([\d.]+\d)", lead.advice)[1]
         node, set_id = re.search(r"stack restore shop .*--node (\S+) --at (\w+)", lead.advice).groups()
         request = StackTransferRequest(StackTransferKind.RESTORE, "shop", "ann", node=node, set_id=set_id, force=True)
         await site.core.sets.start(request)

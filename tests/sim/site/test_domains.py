@@ -112,7 +112,7 @@ def test_the_death_of_the_host_in_dns_is_one_alert(leaderless_s: float, phase_s:
         await site.clock.sleep(120 - leaderless_s)
         [message] = site.messages()
         assert title_of(message) == "Needs you: blog.test, shop.test do not answer"
-        advice = f"DNS leads to no working proxy. Point it at a host that has one: {A}, {C}."
+        advice = f"DNS leads to no working proxy. Point it at {A} or {C}."
         assert text_of(message).count(advice) == 1
         url = await site.url()
         assert (url.state, url.confirmed, url.domains[0].state) == ("answering", True, "failing")

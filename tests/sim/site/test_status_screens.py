@@ -6,8 +6,9 @@ from collections.abc import Iterator
 import pytest
 
 from skep.cli.install.report import probed_domain_lines
+from skep.model.suggest import NO_RECEIVER
 from tests.sim.own_hosts import B
-from tests.sim.site.three_applications import COLUMNS, LINES, NOTES, STACKS, Owner, three_applications
+from tests.sim.site.three_applications import COLUMNS, LINES, NOTES, SHOP, STACKS, Owner, three_applications
 
 pytestmark = pytest.mark.slow
 
@@ -20,6 +21,14 @@ THREE_STACKS = {
     "shop": NOTES.replace("notes", "shop").replace("app:", "web:"),
 }
 """Each has one service with data, so each needs a restore of its own."""
+
+_DATABASE_APP = SHOP.replace(", volumes: [uploads:/data]", "")
+THREE_DATABASES = {
+    "blog": _DATABASE_APP.replace("shop", "blog"),
+    "notes": _DATABASE_APP.replace("shop", "notes").replace("web: {", "app: {"),
+    "shop": _DATABASE_APP,
+}
+"""Each also has a service that runs without its database, and so a further row."""
 
 WIKI_WITHOUT_DATABASE = """
 services:
@@ -74,6 +83,11 @@ def test_a_pipe_verbose_and_wide_get_the_full_tables(healthy: Owner) -> None:
     assert FULL_HEADER in cells(healthy.status(is_terminal=False))
 
 
+def test_both_forms_say_that_alerts_reach_nobody(healthy: Owner) -> None:
+    for text in (healthy.status(), healthy.status(is_terminal=False)):
+        assert text.rstrip().endswith(NO_RECEIVER)
+
+
 def test_a_viewer_gets_the_same_screen(healthy: Owner, monkeypatch: pytest.MonkeyPatch) -> None:
     screen = healthy.status()
     monkeypatch.setattr(healthy, "may_change", False)
@@ -122,7 +136,9 @@ def test_a_failed_backup_is_told_with_its_cause_and_its_command() -> None:
 
 @pytest.mark.parametrize("is_in_dns", [False, True])
 @pytest.mark.parametrize(
-    ("stacks", "restored"), [(STACKS, ["notes", "shop"]), (THREE_STACKS, [*THREE_STACKS])], ids=["two", "three"]
+    ("stacks", "restored"),
+    [(STACKS, ["notes", "shop"]), (THREE_STACKS, [*THREE_STACKS]), (THREE_DATABASES, [*THREE_DATABASES])],
+    ids=["two", "three", "databases"],
 )
 def test_a_dead_host_with_three_waiting_services_takes_200_words(
     stacks: dict[str, str], restored: list[str], is_in_dns: bool
@@ -135,13 +151,13 @@ def test_a_dead_host_with_three_waiting_services_takes_200_words(
         for waited_s in (40, 60, 200):
             owner.sleep(waited_s)
             screen, piped = owner.status(), owner.status(is_terminal=False)
-            for text in (screen, piped):
+            for text, pointer in ((screen, f"see node/{B}"), (piped, f"node/{B}")):
                 words = " ".join(text.split())
                 assert len(text.split()) <= WORDS_MAX, text
-                assert [row[-2:] for row in cells(text)].count(["Waiting", f"see node/{B}"]) >= 3
+                assert [row[-2:] for row in cells(text)].count(["Waiting", pointer]) >= 3
                 assert re.findall(r"skep stack restore (\w+) --from offsite --node \S+ --at \w+", text) == restored
                 assert re.search(r"Bring the node back .* min old\. To restore elsewhere, and lose newer", words)
-                assert ("Point it at a host that has one" in words) is is_in_dns
+                assert ("no working proxy. Point it at" in words) is is_in_dns
             assert max(map(len, screen.splitlines())) <= COLUMNS
             assert FULL_HEADER in cells(piped)
         wide = owner.status("wide", is_terminal=False)

@@ -35,14 +35,14 @@ class DeadHosts:
     def __bool__(self) -> bool:
         return bool(self.names)
 
-    def detail(self, view: KeyView) -> str:
+    def detail(self, view: KeyView, pointer: str = "see ") -> str:
         """The object's DETAIL, with a pointer in place of each text that a host's problem has too."""
         state = tables.shown_state(view).detail
         if hosts := self.behind_state(view):
-            state = _pointer(hosts)
+            state = pointer + _named(hosts)
         results = tables.domains_text(view)
         if silencing := self._behind_domains(view):
-            results = "" if silencing <= hosts else _pointer(silencing)
+            results = "" if silencing <= hosts else pointer + _named(silencing)
         return tables.detail_text(view, state, results)
 
     def behind_state(self, view: KeyView) -> set[str]:
@@ -62,11 +62,16 @@ class DeadHosts:
     def _behind_domains(self, view: KeyView) -> set[str]:
         return _all_of([domain.service for domain in domains([view]) if domain.is_down], self.silenced)
 
-    def shortened(self, problem: ProblemView) -> ProblemView:
-        """The problem without the lines that lead to no decision, if it is that of a host that skep only waits for."""
+    def shortened(self, problem: ProblemView, *, is_full: bool) -> ProblemView:
+        """The problem without the lines that lead to no decision, if it is that of a host that skep only waits for.
+
+        If it has one effect, that names the waiting services, which the full table has too.
+        """
         if problem["id"] not in self.names or problem["reason"] != "HostDown":
             return problem
-        return {**problem, "error": "", "next": "", "command": ""}
+        effects = problem.get("effects", [])
+        kept = [] if is_full and len(effects) == 1 else effects
+        return {**problem, "error": "", "next": "", "command": "", "effects": kept}
 
 
 def dead_hosts(problems: Sequence[ProblemView]) -> DeadHosts:
@@ -85,5 +90,5 @@ def _all_of(services: Collection[str], hosts: Mapping[str, str]) -> set[str]:
     return {hosts[service] for service in services} if hosts.keys() >= {*services} else set()
 
 
-def _pointer(hosts: Collection[str]) -> str:
-    return f"see {', '.join(f'node/{host}' for host in sorted(hosts))}"
+def _named(hosts: Collection[str]) -> str:
+    return ", ".join(f"node/{host}" for host in sorted(hosts))

@@ -1,5 +1,7 @@
 """The full status: the domains, and a row for each group, stack and workload. Scripts read its table."""
 
+from functools import partial
+
 from skep.cli import tables
 from skep.cli.domain_lines import domain_lines, domain_rows, outage_lines, summary, wait_lines
 from skep.cli.output import show
@@ -18,9 +20,9 @@ def full_lines(facts: Facts, dead: DeadHosts, *, wide: bool) -> list[str]:
         *(_brief_head(facts, dead) if dead else _head(facts)),
         *_tables(facts, dead, wide=wide),
         *_losses(facts, dead),
-        *closing_problems(facts, dead, wide=wide),
+        *closing_problems(facts, dead, is_full=True, wide=wide),
         *unmanaged_table(facts),
-        *facts.receiver_lines,
+        *([] if dead else facts.receiver_lines),
     ]
 
 
@@ -46,7 +48,7 @@ def _tables(facts: Facts, dead: DeadHosts, *, wide: bool) -> list[str]:
         return ["No groups or workloads yet. Create some with `skep apply -f FILE`."]
     views = [without_data_advice(view, facts.problems) for view in facts.objects]
     columns = [
-        ("DETAIL", dead.detail) if column is tables.DETAIL else column
+        ("DETAIL", partial(dead.detail, pointer="")) if column is tables.DETAIL else column
         for column in (tables.WIDE if wide else tables.STATUS)
     ]
     members = tables.members(facts.status["groups"])

@@ -10,19 +10,22 @@ from skep.cli.status_screen.facts import Facts
 def unexplained_domains(facts: Facts, dead: DeadHosts) -> list[Domain]:
     """The domains that have a fault or a note, and that no problem tells together with its cause."""
     explained = _explained(facts, dead)
-    return [
-        domain
-        for domain in facts.domains
-        if domain.needs_words and not (domain.is_down and domain.service in explained)
-    ]
+    advised = [problem["advice"] for problem in facts.problems if problem["id"] in dead.names]
+
+    def is_told(domain: Domain) -> bool:
+        has_advice = bool(domain.advice) and any(domain.advice in advice for advice in advised)
+        return domain.is_down and (domain.service in explained or has_advice)
+
+    return [domain for domain in facts.domains if domain.needs_words and not is_told(domain)]
 
 
-def closing_problems(facts: Facts, dead: DeadHosts, *, wide: bool = False) -> list[str]:
+def closing_problems(facts: Facts, dead: DeadHosts, *, is_full: bool = False, wide: bool = False) -> list[str]:
     """The problems, without the advice that already stands below the domains."""
     ready = {view["name"] for view in facts.status["workloads"] if view["converged"]}
     explained = _explained(facts, dead)
-    given = {domain.advice for domain in facts.domains if domain.service not in explained}
-    problems = [dead.shortened(_without_advice(problem, given)) for problem in facts.problems]
+    shown = unexplained_domains(facts, dead) if dead else facts.domains
+    given = {domain.advice for domain in shown if domain.service not in explained}
+    problems = [dead.shortened(_without_advice(problem, given), is_full=is_full) for problem in facts.problems]
     return [*problem_lines(problems, ready, wide=wide), *([DETAILS] if dead else [])]
 
 

@@ -197,8 +197,8 @@ def dead_host_advice(result: Result) -> str:
     """The advice if a target's visitors reach no proxy. While its service is down, it names all that respond."""
     way = "x-skep.connect_to" if result.target.check.connect_to else "DNS"
     proxies = result.working or [one for one in result.inside or () if one.reply.status]
-    hosts = ", ".join(_host(one.proxy) for one in proxies)
-    return f"{way} leads to no working proxy. Point it at a host that has one: {hosts}."
+    hosts = " or ".join(_host(one.proxy) for one in proxies)
+    return f"{way} leads to no working proxy. Point it at {hosts}."
 
 
 def _front_advice(reply: UrlReply, way: str, hosts: str) -> str:
