@@ -67,7 +67,7 @@ PARTS = (
     Part("web", "The web page, in Chromium", "web"),
     Part("packaging", "The scripts, the wheel and the images", "test_*.py"),
     Part("site", "All features together, on hosts with systemd"),
-    Part("kernel", "The README's example and held requests, with IPVS and cgroup v2"),
+    Part("kernel", "The README's example, held requests and encryption, with IPVS and cgroup v2"),
     Part("vm", "A virtual machine: cgroup v2 and the routing mesh"),
     Part("pythons", "The cheap tests on the other supported Pythons"),
 )

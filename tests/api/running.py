@@ -115,7 +115,8 @@ class _SharedApi:
     """
 
     front: ControlPlane
-    installed = installation = None
+    installed = installation = encryption = None
+    lacks_receiver = False
 
     def __getattr__(self, part: str) -> _Forward:
         return _Forward(lambda: getattr(self.front, part))

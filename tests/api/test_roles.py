@@ -38,6 +38,7 @@ def test_viewers_get_every_get_route_except_those_for_admins() -> None:
         "WEBSOCKET /v1/stacks/{name}/download",
         "GET /v1/build-records",
         "GET /v1/deliveries",
+        "GET /v1/installation/encryption",
         "GET /v1/installation/pause",
         "GET /v1/installation/servers",
         "GET /v1/revocations",

@@ -24,7 +24,8 @@ class WholeFront:
     """Everything that a core can do; `start` and `stop` are called on the server's loop."""
 
     server, observations = replace(SERVER, info=Info("skep", __version__, "", "/var/lib/skep", 1)), FIRST_TERM
-    installed = installation = source = None
+    installed = installation = encryption = source = None
+    lacks_receiver = False
 
     def __init__(self, *, overview: bool = False) -> None:
         self._life: Life | None = None

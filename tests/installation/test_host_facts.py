@@ -168,6 +168,14 @@ def test_a_manager_tells_the_ports_of_skeps_services() -> None:
     assert facts.swarm_state(defaultdict(str, engine=MANAGER, stores=stores)).published == {HostPort(53, "udp")}
 
 
+def test_a_manager_tells_the_plain_networks_that_services_use() -> None:
+    overlays = (
+        'overlay a ingress null\noverlay b shop {"encrypted":""}\noverlay c unused {}\noverlay d wiki {"a":"b c"}'
+    )
+    stores = f"joined a\njoined b\njoined d\n{overlays}\n0"
+    assert facts.swarm_state(defaultdict(str, engine=MANAGER, stores=stores)).plain_networks == ("ingress", "wiki")
+
+
 @pytest.mark.parametrize(
     ("flags", "config", "refused"),
     [

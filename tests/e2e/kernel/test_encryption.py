@@ -89,7 +89,7 @@ def encrypt_the_running_site(laptop: Laptop, one: SshHost, other: SshHost) -> No
 
     for stack in ("wiki", "proxy"):
         laptop.skep("stack", "stop", stack, "--wait")
-    laptop.skep("stack", "deploy", "-c", "stacks/proxy")
+    laptop.skep("stack", "deploy", "-c", "stacks/proxy", "proxy")
     for stack in ("proxy", "wiki"):
         laptop.skep("stack", "start", stack, "--wait")
 

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
+from types import MappingProxyType
 
 from skep.installation.folder import Folder
 from skep.installation.installer import Installer
@@ -72,6 +73,7 @@ class Site:
     """
 
     log_days = LOG_DAYS
+    switches: Mapping[str, bool] = MappingProxyType({})
 
     def __init__(self) -> None:
         self.network, self.folder = FakeHosts(hook=self.point), MemoryFolder(self)
@@ -123,7 +125,15 @@ class Site:
     def folder_settings(self) -> FolderSettings:
         files = {KEY_FILE: STORE_KEY} | ({AGE_KEY_FILE: b"key"} if self.source else {})
         return FolderSettings(
-            "prod", {}, {}, self.settings, files, self.source, firewall=self.firewall, log_days=self.log_days
+            "prod",
+            {},
+            {},
+            self.settings,
+            files,
+            self.source,
+            firewall=self.firewall,
+            log_days=self.log_days,
+            switches=self.switches,
         )
 
     def fetch(self, platform: object) -> Path:

@@ -65,6 +65,16 @@ def test_a_packet_is_blocked_only_if_no_rule_may_admit_it(saved: str, blocks: bo
     assert InputRules(saved).blocks(Packet("10.0.0.1", "10.0.0.2", HostPort(2377))) is blocks
 
 
+def test_encryption_needs_esp_too() -> None:
+    site = Site().list([A], [B])
+    site.switches = {"encrypt": True}
+    ports = ("-p tcp -j ACCEPT", "-p udp -j ACCEPT")
+    assert refusal(site, A, ufw(*ports))[1:] == [f"  sudo ufw allow from {B} to any proto esp"]
+    for protocol in ("esp", "50"):
+        site.hosts[A].in_the_way = HostObstacles(ipv4_rules=ufw(*ports, f"-p {protocol} -j ACCEPT"))
+        site.install(is_dry=True)
+
+
 def test_a_manager_gets_the_lines_that_it_lacks() -> None:
     assert refusal(Site().list([A, B, C]), A, ufw(f"-s {C}/32 -j ACCEPT", "-p udp -j DROP")) == [
         f"{A}: ufw closes ports that the other hosts need. Run there:",

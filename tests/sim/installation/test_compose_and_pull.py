@@ -20,6 +20,7 @@ def test_the_plan_names_each_value_that_the_compose_key_changes(laptop: Laptop) 
     web = {"image": "web:1", "env_file": "app.env", "command": "serve && sleep", "ports": ["127.0.0.1:81:80"]}
     laptop.write("shop", web=web)
     (laptop.folder.stacks_path / "shop/app.env").write_text('QUOTED="hunter2"\nPLAIN=1\n')
+    laptop.run(laptop.project.core.commands.apply(request(laptop.read()[0].spec), Caller("ann"), REBUILD))
     laptop.install()
     laptop.write("shop", web=web, top={"x-skep": {"compose": True}})
     plan = laptop.plan()

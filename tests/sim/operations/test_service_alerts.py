@@ -168,7 +168,8 @@ def test_a_server_that_was_recorded_as_completed_is_reported() -> None:
 @with_shop
 async def test_a_backup_neither_starts_a_dead_server_nor_resolves_its_alert(it: Shop) -> None:
     it.sim.overview, it.sim.receivers = True, (replace(OPS, wait_s=5, update_s=5),)
-    it.db["ports"], it.db["deploy"]["restart_policy"] = ["5432:5432"], {"condition": "on-failure"}
+    it.db["ports"] = [{"target": 5432, "published": 5432, "mode": "ingress"}]
+    it.db["deploy"]["restart_policy"] = {"condition": "on-failure"}
     it.restic.pass_s = it.restic.last_pass_s = 60
     await it.restart()
     await it.open()

@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.cli import tables
-from skep.cli.domain_lines import domains
+from skep.cli.domain_lines import Domain, domains
 from skep.cli.responses import KeyView, ProblemView
 
 DETAILS = "For details, add `-o wide`."
@@ -26,11 +26,13 @@ class DeadHosts:
     waiting: by workload, the name of the host that has its data.
     silenced: by workload, the name of the host whose death has brought its domains down. A waiting service is among
     them even before its outage has lasted long enough to be a problem.
+    advice: that of each host's problem, by the host's name.
     """
 
     names: Mapping[str, str] = field(default_factory=dict)
     waiting: Mapping[str, str] = field(default_factory=dict)
     silenced: Mapping[str, str] = field(default_factory=dict)
+    advice: Mapping[str, str] = field(default_factory=dict)
 
     def __bool__(self) -> bool:
         return bool(self.names)
@@ -59,8 +61,14 @@ class DeadHosts:
         waits_for_host = word == "Waiting" and "HostDown" in reasons
         return unwell if waits_for_host and unwell.issubset(self.names.values()) else set()
 
+    def behind_domain(self, domain: Domain) -> str:
+        """The dead host that has brought a domain down, or whose problem has that domain's advice too. Or ""."""
+        advising = (host for host, advice in self.advice.items() if domain.advice and domain.advice in advice)
+        return (self.silenced.get(domain.service) or next(advising, "")) if domain.is_down else ""
+
     def _behind_domains(self, view: KeyView) -> set[str]:
-        return _all_of([domain.service for domain in domains([view]) if domain.is_down], self.silenced)
+        hosts = {self.behind_domain(domain) for domain in domains([view]) if domain.is_down}
+        return set() if "" in hosts else hosts
 
     def shortened(self, problem: ProblemView, *, is_full: bool) -> ProblemView:
         """The problem without the lines that lead to no decision, if it is that of a host that skep only waits for.
@@ -82,7 +90,8 @@ def dead_hosts(problems: Sequence[ProblemView]) -> DeadHosts:
     names = {wait["partOf"]: nodes[wait["partOf"]] for wait in waits}
     waiting = {wait["subject"]: names[wait["partOf"]] for wait in waits}
     outages = {part["subject"]: names[part["partOf"]] for part in parts if part["domains"] and part["partOf"] in names}
-    return DeadHosts(names=names, waiting=waiting, silenced=waiting | outages)
+    advice = {problem["name"]: problem["advice"] for problem in problems if problem["id"] in names}
+    return DeadHosts(names=names, waiting=waiting, silenced=waiting | outages, advice=advice)
 
 
 def _all_of(services: Collection[str], hosts: Mapping[str, str]) -> set[str]:

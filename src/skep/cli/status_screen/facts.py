@@ -45,6 +45,11 @@ class Facts:
         return self.status.get("backupAges", ())
 
     @property
+    def needs_user(self) -> bool:
+        """Whether a problem needs the user."""
+        return any(problem["attention"] == "needs-you" for problem in self.problems)
+
+    @property
     def receiver_lines(self) -> list[str]:
         """The paragraph about an installation whose alerts reach nobody."""
         return ["", NO_RECEIVER] if self.status.get("lacksReceiver") else []

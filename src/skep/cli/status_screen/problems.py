@@ -10,13 +10,8 @@ from skep.cli.status_screen.facts import Facts
 def unexplained_domains(facts: Facts, dead: DeadHosts) -> list[Domain]:
     """The domains that have a fault or a note, and that no problem tells together with its cause."""
     explained = _explained(facts, dead)
-    advised = [problem["advice"] for problem in facts.problems if problem["id"] in dead.names]
-
-    def is_told(domain: Domain) -> bool:
-        has_advice = bool(domain.advice) and any(domain.advice in advice for advice in advised)
-        return domain.is_down and (domain.service in explained or has_advice)
-
-    return [domain for domain in facts.domains if domain.needs_words and not is_told(domain)]
+    worded = (domain for domain in facts.domains if domain.needs_words and not dead.behind_domain(domain))
+    return [domain for domain in worded if not (domain.is_down and domain.service in explained)]
 
 
 def closing_problems(facts: Facts, dead: DeadHosts, *, is_full: bool = False, wide: bool = False) -> list[str]:

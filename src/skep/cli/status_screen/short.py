@@ -51,7 +51,7 @@ def short_lines(installation: str, facts: Facts, dead: DeadHosts) -> list[str]:
         *loss_lines([ages for ages in facts.backup_ages if has_warning(ages)], facts.problems),
         *closing_problems(facts, dead),
         *unmanaged_commands(facts),
-        *([] if dead else facts.receiver_lines),
+        *([] if facts.needs_user else facts.receiver_lines),
     ]
 
 
