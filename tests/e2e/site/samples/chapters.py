@@ -36,7 +36,7 @@ _CHECKS = r"Probing (?:.*\n)*?.+(?=\n+After the loss of all hosts)"
 
 def install(site: SampleSite, reader: Reader) -> None:
     """Begins with bare hosts. Ends with all three applications, of which the blog has no domain yet."""
-    reader.take("skep init")
+    reader.take("skep init", answers=[("Alert URL", "")])
     reader.take("skep install", under="Run the install")
     site.add_repository_and_alerts()
     site.add_applications()
