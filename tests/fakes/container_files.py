@@ -196,6 +196,8 @@ class FakeContainerFiles(Calls):
             if source.runs:
                 raise UnavailableError("the test has caught a copy from a running container")
             files = dict(self._of_part(source, part))
+            if not files:
+                raise NotFoundError(f"could not find the file {part.path}")
             for name, content in files.items():
                 if not any(name.removesuffix(ending) in taken for ending in ("", *SQLITE_COMPANIONS)):
                     await self._kernel.clock.sleep(COPY_S)

@@ -56,7 +56,7 @@ def shop(make_skep: MakeSkep, tmp_path_factory: pytest.TempPathFactory) -> Itera
         create_secret(World(skep).manager(), "backup-password", restic.PASSWORD)
         volumes = {name: {"x-skep": {"backup": {"to": "offsite"}}} for name in ("data", "files")}
         stack = Stack(World(skep), folder, "shop", _services(), {**HOST_NETWORK, "volumes": volumes})
-        skep.run("volume", "pin", "shop_data", node(stack, "worker"))
+        skep.run("volume", "pin", "shop_data", node(stack, "worker"), "--force")  # one repository is unreadable
         stack.deploy()
         sql(stack, "CREATE TABLE rows AS SELECT generate_series(1, 1000)")
         yield stack

@@ -151,9 +151,10 @@ def source_of(
     """
     files = [*folder.files, *singles]
     written = [file for file in files if is_written(file, container)]
-    folders = find.folders if find else ()
+    folders = find.folders if find and find.is_found else ()
     inside = [other for other in folders if takes(mount.target, other)]
-    has_folder = bool(inside) or not folder.is_whole or any(is_within(file.path, mount.target) for file in written)
+    has_written = any(is_within(file.path, mount.target) for file in written)
+    has_folder = has_written or not folder.is_whole or bool(inside and folder.files)
     seen = (server_folder(path) or path for path in databases_in(files, container))
     databases = sorted({*seen, *(path for other in inside for path in other.databases)})
     if not (has_folder or databases):
@@ -260,8 +261,8 @@ def fill_note(fill: Fill, sources: Sequence[Source]) -> Risk:
         else ""
     )
     text = f"volume {fill.volume} gets {data}{place}{rest} from container {first.id} of {first.mount.service}"
-    if others:
-        text += f", and the missing files from {listing([source.id for source in others])}"
+    if with_files := [source.id for source in others if source.has_folder]:
+        text += f", and the missing files from {listing(with_files)}"
     if passed_over := [source.id for source in rivals(sources) if source is not first]:
         text += f". It does not get the database of {listing(passed_over)}"
     empty = f"For an empty volume, pass `--fill {fill.volume}={NO_FILL}`"
