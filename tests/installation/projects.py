@@ -12,10 +12,16 @@ DOMAIN = ("--domain", "shop.example.org")
 DOCKERFILE = "FROM python\nWORKDIR /app\nCOPY . .\n"
 
 
+def keeping_samples(flags):
+    """The flags of a first `add` after which the services have the project's own passwords."""
+    return flags if {"--samples", "--update"} & {*flags} else (*flags, "--samples", "keep")
+
+
 class Site:
     """An installation, with the project `../shop` beside it."""
 
-    def __init__(self, home, monkeypatch):
+    def __init__(self, home, monkeypatch, *, keeps_samples=True):
+        self.keeps_samples = keeps_samples
         self._monkeypatch = monkeypatch
         self.secrets = make_folder(home)
         use_home(home, monkeypatch)
@@ -29,7 +35,7 @@ class Site:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
         before = contents(Path())
-        result = run_skep("add", "shop", "../shop", *flags)
+        result = run_skep("add", "shop", "../shop", *(keeping_samples(flags) if self.keeps_samples else flags))
         assert result.code == 0 or contents(Path()) == before
         return result
 

@@ -17,6 +17,7 @@ from skep.model.json import value_at
 from skep.specs.compose.reader import Stack
 from tests.cli.shell import Result, run_skep
 from tests.installation.folders import contents, make_folder, use_home
+from tests.installation.projects import keeping_samples
 
 KEY = "-----BEGIN PRIVATE KEY-----\nhunter2\n"
 DOMAIN = ("--domain", "shop.example.org")
@@ -69,7 +70,7 @@ def add(files: dict[str, str], *flags: str) -> Result:
     Path("stacks").mkdir(exist_ok=True)
     project_before = contents(project)
     folder_before = contents(Path())
-    result = run_skep("add", "shop", str(project), *flags)
+    result = run_skep("add", "shop", str(project), *keeping_samples(flags))
     assert contents(project) == project_before
     assert result.code == 0 or contents(Path()) == folder_before
     assert "hunter2" not in result.out + result.err
@@ -125,17 +126,15 @@ def test_the_result_names_what_needs_a_look() -> None:
     assert "each release deletes the files that a service writes in /app" in result.err
 
 
-def test_the_result_warns_of_a_proxy_and_of_missing_files() -> None:
+def test_the_result_warns_of_missing_files() -> None:
     text = """
     services:
       web: {image: app, expose: [81], volumes: [./src:/src]}
       proxy: {image: traefik, ports: ["443:443"]}
       tool: {image: tool, profiles: [tools], volumes: [./conf:/conf]}
     """
-    warnings = add({"compose.yaml": text}, "--mount", "src=code", *DOMAIN).err
+    warnings = add({"compose.yaml": text}, "--mount", "src=code", "--run", "proxy=keep", *DOMAIN).err
     assert "web no longer mounts src" in warnings
-    assert "proxy publishes a port" in warnings
-    assert "domain: NAME/media" in warnings
     assert "before you enable tool" in warnings
 
 
@@ -170,8 +169,8 @@ def test_only_a_single_repository_gets_the_backup(secrets: Secrets, repositories
 
 def test_a_host_folder_is_listed_so_that_the_first_deploy_passes(secrets: Secrets) -> None:
     Path("skep.toml").write_text("[repositories.offsite]\n")
-    result = add(web("volumes: ['/srv/wiki:/pages', '/srv/theme:/theme:ro']"))
-    assert "write `./wiki:/pages` in the project's file" in " ".join(result.err.split())
+    result = add(web("volumes: ['/srv/wiki:/pages', '/srv/theme:/theme:ro']"), "--mount", "/srv/wiki=host")
+    assert "no backup will have the host folder /srv/wiki" in " ".join(result.err.split())
     stacks = read_stacks(secrets.folder, secrets)
     assert service(stacks[0].stack)["x-skep"]["unsaved"] == ["/pages"]
     assert first_install_faults(stacks, adopt=False) == []
@@ -192,7 +191,7 @@ def test_a_lone_dockerfile_keeps_the_data_of_its_volumes(secrets: Secrets) -> No
 
 def test_the_advised_command_imports_the_dotenv_of_a_dockerfile(secrets: Secrets) -> None:
     warnings = add({"Dockerfile": "FROM a", ".env": "A=hunter2"}).err
-    [command] = re.findall(r"`skep (env import .*)`", warnings)
+    [command] = re.findall(r"`skep (add .*--dotenv use)`", warnings)
     assert run_skep(*shlex.split(command)).code == 0
     assert service(read_stacks(secrets.folder, secrets)[0].stack)["environment"]["A"] == "hunter2"
 
@@ -216,7 +215,7 @@ def test_a_file_in_a_subfolder_extends_the_usual_one(secrets: Secrets) -> None:
     [
         "/cache",
         "'data:/data:ro,nocopy'",
-        "'/srv/${A}:/a$$b'",
+        "'/srv/${A}:/a$$b:ro'",
         "'./${A}:/files'",
         "{type: bind, source: ./files, target: '/${A}'}",
         "{type: volume, source: data, target: /data, volume: {subpath: $A}}",
@@ -291,9 +290,10 @@ def test_a_volume_of_a_dockerfile_without_a_mount_is_named() -> None:
     assert "empties /a" not in warnings
 
 
-def test_the_ports_that_stay_open_are_named_and_the_advice_closes_them(secrets: Secrets) -> None:
-    warnings = add(web("ports: ['8080:80', '9229:9229', '127.0.0.1:81:81']"), *DOMAIN, "--port", "80").err
-    assert "opens these ports to everybody: 9229 of shop_web. " in warnings
+def test_the_users_file_can_close_an_open_port(secrets: Secrets) -> None:
+    files = web("ports: ['8080:80', '9229:9229', '127.0.0.1:81:81']")
+    stack = added(secrets, files, *DOMAIN, "--port", "80", "--publish", "web:9229=open")
+    assert [port["published"] for port in service(stack)["ports"]] == [9229]
     file = Path("stacks/shop/compose.yaml")
     file.write_text(file.read_text().replace("  web:\n", "  web:\n    ports: !override []\n"))
     assert not service(read_stacks(secrets.folder, secrets)[0].stack).get("ports")
@@ -346,13 +346,11 @@ def test_a_volume_gets_two_writers_only_by_the_advised_edit(secrets: Secrets) ->
     assert order() == "start-first"
 
 
-def test_a_proxy_that_holds_requests_leaves_only_the_risk_of_a_failed_release() -> None:
+def test_a_proxy_that_holds_requests_leaves_no_warning() -> None:
     Path(PROXY_FILE).parent.mkdir(parents=True, exist_ok=True)
     Path(PROXY_FILE).write_text(proxy_stack("ops@example.org"))
-    warnings = add(web("expose: [80], volumes: [./media:/media]"), *DOMAIN).err
-    assert "shop_web has a writable volume. A failed release is not rolled back, and the service stays down" in warnings
-    assert "lose requests" not in warnings
-    assert "start-first" not in warnings
+    result = add(web("expose: [80], volumes: [./media:/media]"), *DOMAIN)
+    assert (result.code, result.err) == (0, "")
 
 
 def test_a_checked_service_without_a_volume_has_no_blackout() -> None:

@@ -58,7 +58,7 @@ def test_an_ignored_database_in_a_dropped_folder_is_refused(site):
         (LONE | {".env": "DATABASE_URL=file:./dev.db"}, ".env of web has the URL"),
         (compose("web: {image: app, environment: {URL: 'sqlite:////data/a'}, volumes: [/data]}"), "web:/data,"),
         (compose("web: {build: .}") | {"var/a.db": SQLITE}, "web:/app/var,"),
-        (compose("db: {image: postgres}"), "needs /var/lib/postgresql from 18 on"),
+        (compose("db: {image: postgis/postgis}"), "needs /var/lib/postgresql from 18 on"),
         (compose("db: {image: 'bitnami/mysql:8', volumes: ['/etc/localtime:/etc/localtime']}"), "db:PATH"),
         (compose("db: {image: clickhouse/clickhouse-server}"), "db:PATH"),
     ],
@@ -152,7 +152,7 @@ def test_the_volume_of_postgresql_moves_to_the_path_of_its_version(site, version
 
 def test_a_bind_mount_at_the_path_of_another_version_is_named(site):
     files = compose("db: {image: 'postgres:18', volumes: ['/srv/pg:/var/lib/postgresql/data']}")
-    assert "postgres:18 needs it at /var/lib/postgresql:" in site.added(files)
+    assert "postgres:18 needs it at /var/lib/postgresql:" in site.added(files, "--mount", "/srv/pg=host")
 
 
 def test_services_that_shared_a_folder_share_its_volume(site):

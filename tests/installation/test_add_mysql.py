@@ -41,7 +41,7 @@ volumes:
 def test_wordpress_gets_a_dump_from_mysql_8_on(tmp_path, monkeypatch, version, database):
     site = Site(tmp_path, monkeypatch)
     Path("skep.toml").write_text("[repositories.offsite]\n")
-    site.added({"compose.yaml": WORDPRESS.replace("VERSION", version)})
+    site.added({"compose.yaml": WORDPRESS.replace("VERSION", version)}, "--publish", "closed")
     assert site.service("db").section("x-skep").get("database", "") == database
     spec = StackSpec("shop", site.stack().contents)
     assert not [*set_faults("shop", spec.contents, ClusterFacts(workloads_of(spec, ""), 0, {}), ["offsite"])]

@@ -27,8 +27,8 @@ def follow(advice, service="web"):
 
 def test_one_run_lists_all_questions(site):
     files = compose("web: {build: ., volumes: ['.:/app']}, api: {build: .}") | {"a.db": SQLITE}
-    error = site.refused(files | {"compose.debug.yaml": "services: {}"}, *DOMAIN)
-    for usage in ("-c compose.debug", "--mount .=", "--data web:", "--data api:", "--service web|api", "--port NUMBER"):
+    error = site.refused(files | {"compose.other.yaml": "services: {}"}, *DOMAIN)
+    for usage in ("-c compose.other", "--mount .=", "--data web:", "--data api:", "--service web|api", "--port NUMBER"):
         assert f"\n  {usage}" in error
     assert "(with -c compose.yaml and --service web)" in error
     site.added({}, *DOMAIN, "-c", "compose.yaml", *CODE, "--data", "none", "--service", "web", "--port", "80")
@@ -84,25 +84,38 @@ def test_the_advice_chooses_a_dockerfile_with_the_code(site, build, files, keys)
 
 def test_a_service_with_both_web_ports_gets_the_domain_only_by_an_answer(site):
     files = compose(f"{CADDY}, web: {{image: app}}")
-    assert "endless loop" in site.refused(files, *DOMAIN)
-    assert "serve plain HTTP on port 80" in site.added(files, *DOMAIN, "--service", "caddy", "--port", "80")
+    assert "--run caddy=off|keep" in site.refused(files, *DOMAIN)
+    flags = ("--service", "caddy", "--port", "80", "--publish", "closed")
+    assert "serve plain HTTP on port 80" in site.added(files, *DOMAIN, *flags)
 
 
 @pytest.mark.parametrize(
-    ("services", "name", "published"),
+    ("services", "name", "published", "replies"),
     [
-        (f"{CADDY}, web: {{image: app}}", "caddy", [2019]),
-        ("a: {image: a, ports: ['80:80', '${P:-53}:53/udp', '127.0.0.1:81:81', 82]}, web: {image: a}", "a", [53, 0]),
-        ("web: {image: a, ports: [{target: 80, published: 80, mode: host}, {target: 2, published: 2}]}", "web", [2]),
+        (f"{CADDY}, web: {{image: app}}", "caddy", [2019], ["keep", "open"]),
+        (
+            "a: {image: a, ports: ['80:80', '${P:-53}:53/udp', '127.0.0.1:81:81', 82]}, web: {image: a}",
+            "a",
+            [53, 0],
+            ["ask", "open", "open"],
+        ),
+        (
+            "web: {image: a, ports: [{target: 80, published: 80, mode: host}, {target: 2, published: 2}]}",
+            "web",
+            [2],
+            ["open"],
+        ),
     ],
 )
-def test_a_stack_with_a_domain_leaves_the_web_ports_to_the_proxy(site, services, name, published):
+def test_a_stack_with_a_domain_leaves_the_web_ports_to_the_proxy(site, services, name, published, replies):
+    site.type(*replies)
     site.added(compose(services), *DOMAIN, "--service", "web", "--port", "8000")
     assert [port["published"] for port in site.service(name)["ports"]] == published
 
 
 def test_web_ports_without_a_domain_stay_with_a_warning(site):
-    assert "a plan refuses these ports: 80, 443 of shop_caddy" in site.added(compose(CADDY))
+    flags = ("--publish=caddy:80=open", "--publish=caddy:443=open", "--publish=closed")
+    assert "a plan refuses these ports: 80, 443 of shop_caddy" in site.added(compose(CADDY), *flags)
 
 
 @pytest.mark.parametrize(
@@ -121,7 +134,8 @@ def test_a_second_listener_is_offered_a_path(site, keys, path):
 
 
 def test_further_listeners_share_one_warning(site):
-    files = compose("web: {image: a, ports: [3000]}, b: {image: b, ports: [4000]}, c: {image: c, ports: [5000]}")
+    others = "b: {image: b, ports: ['127.0.0.1::4000']}, c: {image: c, ports: ['127.0.0.1::5000']}"
+    files = compose("web: {image: a, ports: [3000]}, " + others)
     [warning] = re.findall(".*no domain leads there.*", site.added(files, *DOMAIN, "--service", "web"))
     assert "b, c listen too" in warning
     assert "port: 4000" in warning

@@ -6,7 +6,7 @@ from skep.model.json import value_at
 from tests.installation.projects import DOCKERFILE, DOMAIN, Site, compose
 from tests.installation.test_add_questions import follow
 
-NO_DATA = ("--data", "none")
+NO_DATA = ("--data", "none", "--publish", "closed")
 APP = "web: {build: ., ports: [8000]}, worker: {build: ., command: work}"
 CHECKED = {"Dockerfile": f"{DOCKERFILE}HEALTHCHECK CMD curl localhost:8000\n"}
 

@@ -33,7 +33,7 @@ volumes: {db: {}}
 """
 SETTINGS = {f"conf/part{number}.ini": "[shop]\n" for number in range(30)}
 PROJECT = {"compose.yaml": COMPOSE, "Dockerfile": DOCKERFILE, **SETTINGS}
-ANSWERS = ("--mount", ".=code", "--mount", "conf=settings", "--data", "web:/app/media")
+ANSWERS = ("--mount", ".=code", "--mount", "conf=settings", "--data", "web:/app/media", "--samples", "replace")
 NEXT = "Nothing is deployed yet. Commit the folder, and run `skep install`."
 
 
@@ -78,7 +78,7 @@ def unwrapped(lines: list[str]) -> str:
 
 def test_a_usual_project_fits_one_screen_with_its_questions() -> None:
     replies = (("`.` is mounted", "code"), ("`conf` is mounted", "settings"), ("Which folders of web", "/app/media"))
-    screen = add("../shop", *DOMAIN, replies=replies)
+    screen = add("../shop", *DOMAIN, replies=(*replies, ("published samples", "replace")))
     assert len(screen) <= LINES, "\n".join(screen)
     assert screen[-1] == NEXT
     text = unwrapped(screen)
@@ -88,12 +88,14 @@ def test_a_usual_project_fits_one_screen_with_its_questions() -> None:
 
 
 def test_the_summary_has_every_warning_of_the_full_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    files = {"compose.yaml": COMPOSE.replace("{DB_PASSWORD", "{APP_DEBUG: 1, DB_PASSWORD")}
+    write(files)
     text = unwrapped(add("../shop", *DOMAIN, *ANSWERS))
     (tmp_path / "other").mkdir()
     other = usual_site(tmp_path / "other", monkeypatch)
-    warnings = other.added({}, *DOMAIN, *ANSWERS).splitlines()
-    assert len(warnings) >= 3
-    assert [warning for warning in warnings if warning not in text] == []
+    warnings = other.added(files, *DOMAIN, *ANSWERS).splitlines()
+    assert len(warnings) >= 2
+    assert [warning for warning in warnings if warning not in text and "skep: note:" not in warning] == []
     assert "No data is copied into the volumes" in text
 
 

@@ -37,7 +37,10 @@ def test_the_advised_update_adds_the_volume(site, files, flags):
         (MOUNTED | {"a.db": SQLITE}, (*CODE, "--data", "web:/data")),
         (compose("db: {image: 'mysql:8'}"), ()),
         (compose("db: {image: 'postgres:18', volumes: ['pg:/var/lib/postgresql/data']}", "volumes: {pg: }"), ()),
-        (compose("web: {image: a, expose: [81]}, proxy: {image: traefik, ports: ['80:80']}"), DOMAIN),
+        (
+            compose("web: {image: a, expose: [81]}, proxy: {image: traefik, ports: ['80:80']}"),
+            (*DOMAIN, "--run=proxy=keep"),
+        ),
         (compose("db: {image: postgres}"), ("--data", "none")),
     ],
 )

@@ -191,7 +191,7 @@ def test_a_variable_that_the_project_has_deleted_is_named(secrets: Secrets) -> N
 
 def test_a_new_published_password_is_named_last(secrets: Secrets) -> None:
     added(secrets, web("env_file: .env") | {".env": "A=1\n"})
-    change(web("env_file: .env, ports: ['81:81']") | {".env": "A=1\nADMIN_PASSWORD=change-me\n"})
+    change(web("env_file: .env, ports: ['127.0.0.1:81:81']") | {".env": "A=1\nADMIN_PASSWORD=change-me\n"})
     commit(PROJECT)
     assert "knows ADMIN_PASSWORD" in update({}).err.splitlines()[-1]
 

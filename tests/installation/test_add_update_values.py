@@ -69,6 +69,6 @@ def test_a_renamed_secret_file_keeps_its_value(secrets: Secrets, keys: str, obje
 
 def test_a_clone_without_a_dotenv_is_told_how_to_set_a_new_variable(secrets: Secrets) -> None:
     added(secrets, web(""))
-    assert "`skep env set shop NAME`" in update(web("user: '${WHO:?}'")).err
-    run_skep("env", "set", "shop", "WHO=ann")
+    assert "--env WHO=VALUE" in update(web("user: '${WHO:?}'")).err
+    assert run_skep("add", "shop", "--update", "--env", "WHO=ann").code == 0
     assert service(updated(secrets, {}))["user"] == "ann"

@@ -20,7 +20,8 @@ LABEL = "traefik.http.services.a.loadbalancer.server.port"
         ("a: {build: .}, b: {build: .}", Flag.SERVICE),
         ("a: {build: .}, b: {image: unknown-tool, ports: [80]}", Flag.SERVICE),
         ("a: {build: ., expose: [8000]}, b: {image: nginx, ports: [80]}", Flag.SERVICE),
-        ("a: {image: adminer, ports: [8080]}", Flag.SERVICE),
+        ("a: {image: adminer, ports: [8080]}", Route("a", 8080)),
+        ("a: {image: adminer, ports: [8080]}, b: {image: redis}", Flag.SERVICE),
         ("a: {image: app}", Flag.PORT),
     ],
 )

@@ -14,7 +14,7 @@ from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from tests.installation.folders import make_folder, use_home
 from tests.installation.test_add_command import added
-from tests.installation.test_add_passwords import FEEDS
+from tests.installation.test_add_passwords import FEEDS, samples
 from tests.installation.test_short_report import Shop, laptop, shop, site
 from tests.sim.installation.test_deploy import release_of
 
@@ -27,7 +27,7 @@ def test_only_the_first_deploy_ends_its_plan_with_samples(
     shop: Shop, capsys: pytest.CaptureFixture[str], is_short: bool
 ) -> None:
     def plan(tag: int) -> list[str]:
-        shop.laptop.write("shop", web={"image": f"web:{tag}", "environment": {"ADMIN_PASSWORD": "test123"}})
+        shop.laptop.write("shop", web={"image": f"web:{tag}", "environment": {"ADMIN_PASSWORD": "xq7-own"}})
         preview = release_of(Mock(laptop=shop.laptop), StackOptions(is_short=is_short)).preview([])
         terminal = (ShortTerminal if is_short else Terminal)(is_confirmed=True)
         capsys.readouterr()
@@ -48,6 +48,7 @@ def test_a_first_install_ends_its_plan_with_the_samples_of_add(tmp_path: Path, m
     use_home(tmp_path, monkeypatch)
     monkeypatch.chdir(folder.path)
     added(secrets, {"compose.yaml": FEEDS})
+    assert samples(secrets)
     machines = Machines("managers", folder.machines(), Terminal(is_confirmed=True), adopt=False)
     leader = ApiLeader(machines, read_settings(folder, secrets), read_stacks(folder, secrets), "", StackOptions())
     *_, [last] = leader.preview([], [], [], is_final=True, is_new=True).sections.values()

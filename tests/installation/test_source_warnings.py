@@ -42,13 +42,19 @@ def follow(advice: str) -> None:
     git(Path("/"), *LOCAL_SUBMODULES, *shlex.split(command))
 
 
-@pytest.mark.parametrize("name", [".env", ".env.production", "config/db.env", "config/master.key", ".npmrc"])
+@pytest.mark.parametrize("name", [".env.production", "config/db.env", "config/master.key", ".npmrc"])
 async def test_an_ignored_private_file_is_named_as_a_leak(project: Project, name: str) -> None:
     files = {"shop/.gitignore": name, f"shop/{name}": "A=1", "shop/config/public": ""}
     [warning] = await warnings_with(project, files)
     assert warning.startswith(f"add the plain file {name} to {project.root}/shop/.dockerignore, or the image gets it")
-    assert ("`env_file: .env`" in warning) == (name == ".env")
     assert await warnings_with(project, {"shop/.dockerignore": name}) == []
+
+
+@pytest.mark.parametrize("rule", [".env", "!.env"])
+async def test_an_ignored_dotenv_is_refused_until_dockerignore_names_it(project: Project, rule: str) -> None:
+    with pytest.raises(RefusedError, match=f"git ignores .env, but the image would get it.*the line `{rule}`"):
+        await warnings_with(project, {"shop/.gitignore": ".env", "shop/.env": "A=1"})
+    assert await warnings_with(project, {"shop/.dockerignore": rule}) == []
 
 
 async def test_committed_variables_and_samples_are_no_leak(project: Project) -> None:

@@ -1,6 +1,6 @@
 """Prints the result of `skep add`: as a summary that fits a terminal's screen, or in full.
 
-The summary leaves out only what the written files record. Both forms have every warning.
+The summary leaves out only the notes, and what the written files record. Both forms have every warning.
 """
 
 from collections import defaultdict
@@ -40,6 +40,7 @@ def print_addition(addition: Addition, secrets: Secrets) -> None:
         say(printable(f"Encrypted {origin} as {display_path(secrets.path(name))}"))
     if draft.passwords:
         say(f"The copies' passwords are now the encrypted variables {_password_variables(draft)}.")
+    say(*map(printable, _replacement_lines(draft)))
     say(*_env_file_advice(draft), *_data_lines(addition, is_short=False))
 
 
@@ -52,7 +53,7 @@ def print_addition_summary(addition: Addition, secrets: Secrets) -> None:
         lines += (f"Copied into the stack, unencrypted: {_paths_text(draft.copies)}", _update_advice(draft))
     if encrypted := _encrypted(draft):
         lines.append(f"Encrypted: {', '.join(encrypted)}")
-    lines += (*_env_file_advice(draft), *_data_lines(addition, is_short=True))
+    lines += (*_replacement_lines(draft), *_env_file_advice(draft), *_data_lines(addition, is_short=True))
     say(*map(printable, lines))
 
 
@@ -72,7 +73,11 @@ def print_update(update: Update, existing: Existing, *, is_short: bool) -> None:
 
 
 def print_warnings(texts: Sequence[str], stack: Stack, warnings: Sequence[Fault], *, is_short: bool) -> None:
-    """Print the draft's warnings, and then the reader's. The published passwords come last, where they are seen."""
+    """Print the draft's warnings, and then the reader's. The published passwords come last, where they are seen.
+
+    The short form has no notes, which ask for no action, and which the first plan prints.
+    """
+    warnings = [warning for warning in warnings if not (is_short and warning in stack.notes)]
     lines = [f"skep: warning: {printable(text)}" for text in dict.fromkeys(texts)]
     for warning in sorted(warnings, key=lambda warning: warning in stack.sample_warnings):
         lines.append(f"skep: {stack.severity(warning)}: {printable(str(warning))}")
@@ -126,6 +131,15 @@ def _encrypted(draft: Draft) -> list[str]:
 
 def _password_variables(draft: Draft) -> str:
     return ", ".join(sorted(set(draft.passwords.values())))
+
+
+def _replacement_lines(draft: Draft) -> Iterator[str]:
+    """The values that the stack has in place of the project's."""
+    if draft.replaced:
+        yield f"Generated random values for {', '.join(draft.replaced)}."
+    yield from (f"To see the login's {name}, run `{command}`." for name, command in draft.logins.items())
+    for name in draft.project.pinned:
+        yield f"{name} runs {draft.project.services.section(name)['image']}, since the project names no version."
 
 
 def _update_advice(draft: Draft) -> str:

@@ -128,7 +128,7 @@ class ChartsView(TypedDict):
     stepSeconds: float
     charts: list[Chart]
 
-Check: TypeAlias = Literal["quorum", "nodes", "versions", "subnet", "overlap", "traffic", "proxies", "domains", "ipv6", "ports", "certificates", "disk", "inodes", "clock", "logs", "ipvs", "memory", "volumes", "mounts", "forwarding", "exposure", "names", "overlay"]
+Check: TypeAlias = Literal["quorum", "nodes", "versions", "subnet", "overlap", "traffic", "proxies", "domains", "ipv6", "ports", "passwords", "certificates", "disk", "inodes", "clock", "logs", "ipvs", "memory", "volumes", "mounts", "forwarding", "exposure", "names", "overlay"]
 
 CheckResult: TypeAlias = Literal["failed", "unknown", "warning", "not-checked", "ok"]
 

@@ -27,6 +27,7 @@ class AddRecord:
     versions: for each copy of a Compose file, the version of the original that it was made from.
     secrets: for each secret, its file in the project.
     passwords: for each position of a password in the copies, the variable that stands for it.
+    supplied: by service, the variables that the stack adds for the sake of its passwords, with their references.
     had_one_layer: an earlier release has added the stack, and has written the corrections into the user's file.
     """
 
@@ -37,6 +38,7 @@ class AddRecord:
     secrets: Mapping[str, str] = field(default_factory=dict)
     passwords: Mapping[str, str] = field(default_factory=dict)
     had_one_layer: bool = False
+    supplied: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     def encode(self) -> object:
         """The value for the key `RECORD_KEY`."""
@@ -53,7 +55,10 @@ class AddRecord:
         for one in fields(cls):
             if not isinstance(getattr(record, one.name), type(getattr(cls(""), one.name))):
                 raise TypeError(f"{one.name} has the wrong type")
-        texts = (*record.versions.values(), *record.secrets.values(), *record.passwords.values())
+        if not all(isinstance(variables, dict) for variables in record.supplied.values()):
+            raise TypeError("a service's variables are no mapping")
+        mappings = (record.versions, record.secrets, record.passwords, *record.supplied.values())
+        texts = (text for mapping in mappings for text in mapping.values())
         if not all(isinstance(text, str) for text in texts):
             raise TypeError("a name is no text")
         return record

@@ -1,6 +1,6 @@
 """Tells which files of a context a build takes, from its Dockerfile and its `.dockerignore`.
 
-The answer ignores stages and the values of variables, so it is good only for warnings.
+The answer ignores stages and the values of variables, so each refusal that rests on it needs a way out.
 """
 
 import os
@@ -48,6 +48,10 @@ class CopiedFiles:
 
     def has(self, path: str) -> bool:
         return any(_matches(pattern, path) for pattern in self._patterns) and not _is_ignored(path, self._rules)
+
+    def is_wanted(self, path: str) -> bool:
+        """Whether `.dockerignore` has an exception for this very file."""
+        return f"!{path}" in self._rules
 
     def reaches(self, folder: str) -> bool:
         """Whether the build takes a folder, or names a path in it. The folder may be empty."""

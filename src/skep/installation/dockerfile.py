@@ -12,6 +12,7 @@ _VALUE_MAX = 4096
 _WORD = re.compile(r"""(?>\\.|"(?>\\.|[^"\\])*+"|'[^']*+'|\S)++""")
 _QUOTED = re.compile(r""""([^"]*+)"|'([^']*+)'""")
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)(?::?-([^{}]*+))?\})")
+_PACKAGES = re.compile(r"(?:^|/)(?:site-packages|node_modules|\.?venv|vendor|bundle|\.local|wheels|install)$")
 _HEREDOC = re.compile(r"""(?<!\S)<<-?["']?([A-Za-z_]\w*)""")
 
 
@@ -33,7 +34,8 @@ class Stage:
 
     base: the image at the root of its `FROM` lines.
     workdir: empty if it is that of the base image.
-    inputs: the patterns that reach it from the context, also through other stages and the mounts of a `RUN`.
+    inputs: the patterns that reach it from the context, also through other stages and the mounts of a `RUN`. A stage
+        that gives it only installed packages passes none on.
     has_check: it declares a health check.
     """
 
@@ -134,7 +136,8 @@ def _after(stage: Stage, instruction: str, words: Sequence[str], stages: Mapping
         case "HEALTHCHECK":
             stage = replace(stage, has_check=words[0].upper() != "NONE")
         case "COPY" | "ADD" if copy := _copy(words, stage.workdir):
-            inputs = _inputs(copy.origin, copy.sources, stages)
+            has_only_packages = copy.origin and all(map(_PACKAGES.search, copy.sources))
+            inputs = () if has_only_packages else _inputs(copy.origin, copy.sources, stages)
             stage = replace(stage, copies=(*stage.copies, copy), inputs=_joined(stage.inputs, inputs))
         case "RUN":
             stage = replace(stage, inputs=_joined(stage.inputs, list(_mounted_inputs(words, stages))))

@@ -28,6 +28,7 @@ class Check(StrEnum):
     DOMAINS = "domains"
     IPV6 = "ipv6"
     PORTS = "ports"
+    PASSWORDS = "passwords"
     CERTIFICATES = "certificates"
     DISK = "disk"
     INODES = "inodes"

@@ -80,6 +80,7 @@ class ServiceOptions:
     hold: requests to its domains wait while a release has stopped it.
     sticky: a cookie keeps each visitor on one replica.
     scheme: the protocol that the container speaks on `port`.
+    samples: the variables that give it a published password. kept_samples: those of them that its file accepts.
     unsaved_paths: the paths in its containers whose data skep need not save, such as the target of a host folder.
     password: the `password_digest` of the login before its domains. It is hidden like a variable.
     public_ports: the containers' ports that would be private without their written `mode: ingress`.
@@ -122,6 +123,8 @@ class ServiceOptions:
     unsaved_paths: tuple[str, ...] = ()
     password: str = field(default="", repr=False)
     public_ports: tuple[int, ...] = ()
+    samples: tuple[str, ...] = ()
+    kept_samples: tuple[str, ...] = ()
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -87,6 +87,11 @@ def guards_in(labels: Mapping[str, str], known: Mapping[str, str]) -> list[str]:
     return sorted({*(middleware.name for middleware in used if middleware.may_guard), *other_guards(labels)})
 
 
+def is_traefik(image: str) -> bool:
+    """Whether an image is Traefik's."""
+    return bool(re.search(r"(?:^|/)traefik(?:[:@]|$)", image))
+
+
 def is_routing_label(label: str) -> bool:
     """Whether a domain's own router replaces the label, or the label is one of the `other_guards`."""
     is_own = label.lower().startswith(("traefik.http.routers.", "traefik.http.services."))

@@ -99,6 +99,8 @@ class OptionsPart(Properties):
     unsaved_paths: tuple[str, ...] = ()
     password: Annotated[str, validated_by(digest_fault)] = ""
     public_ports: tuple[int, ...] = ()
+    samples: tuple[str, ...] = ()
+    kept_samples: tuple[str, ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -39,7 +39,7 @@ import psycopg2
 
 def connect(path):
     if path == "/postgres":
-        return psycopg2.connect(host="db", user="postgres", password="secret", connect_timeout=2)
+        return psycopg2.connect(host="db", user="postgres", password="kV9-of-db", connect_timeout=2)
     return sqlite3.connect(os.environ["DATABASE"])
 
 class Handler(BaseHTTPRequestHandler):
@@ -101,7 +101,7 @@ class Notes:
             "ports": [{"target": 8000, "published": PORTS[self.name], "mode": "host"}],
             "healthcheck": {"test": "wget -qO- 127.0.0.1:8000/sqlite", "interval": "3s", "start_period": "3m"},
         }
-        db = {"image": POSTGRES, "environment": {"POSTGRES_PASSWORD": "secret"}}
+        db = {"image": POSTGRES, "environment": {"POSTGRES_PASSWORD": "kV9-of-db"}}
         quiet = {"image": APP, "command": ["sh", "-c", QUIET], "stop_signal": "SIGKILL"}
         services = {name: {**body, "deploy": place} for name, body in {"web": web, "db": db, "quiet": quiet}.items()}
         crashing = {key: web[key] for key in ("image", "command", "environment")}

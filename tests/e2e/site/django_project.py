@@ -68,7 +68,8 @@ class DjangoProject:
         logins = [f"admin@{host.address}" for host in laptop.hosts]
         options = ("--https", "ops@example.test", "--backup", f"s3:{S3_URL}/backups")
         laptop.skep("init", laptop.folder_name, *logins, *options, text=f"{S3_USER}\n{S3_KEY}\n")
-        added = laptop.call("skep", "add", STACK, str(self.source), "--domain", DOMAIN, "--mount", "album=code")
+        answers = ("--domain", DOMAIN, "--mount", "album=code", "--samples", "replace")
+        added = laptop.call("skep", "add", STACK, str(self.source), *answers)
         assert added.returncode == 0, added
         laptop.skep("env", "import", STACK, "-", text=f"SITE_URL=https://{DOMAIN}\nSECRET_KEY={SECRET_PREFIX}signing\n")
         self._avoid_virtual_ips()
@@ -114,7 +115,7 @@ def django_project(laptop: Laptop, host_count: int = 1) -> Iterator[DjangoProjec
     with ThreadPoolExecutor(1) as thread:
         booting = thread.submit(laptop.boot, host_count)
         with internet(laptop.network) as outside:
-            for build in (_build_django, build_redis):
+            for build in (build_django, build_redis):
                 outside.publish(build(laptop.network.engine))
             for host in booting.result():
                 outside.give_authority(host)
@@ -127,7 +128,7 @@ def django_project(laptop: Laptop, host_count: int = 1) -> Iterator[DjangoProjec
             yield project
 
 
-def _build_django(engine: HostEngine) -> str:
+def build_django(engine: HostEngine) -> str:
     """Import the base image, with Debian 13's Python, Django and Gunicorn."""
     root = debian.files("python3-django", "python3-psycopg2", "python3-redis", "gunicorn")
     patterns = ("bin/python3*", "bin/gunicorn", "lib/python3*/**/*", "share/zoneinfo/**/GMT")

@@ -112,7 +112,7 @@ def move_in(laptop: Laptop) -> None:
     project = shutil.copytree(FILES / "wordpress", laptop.network.home / "wordpress")
     options = ("--https", "ops@example.test", "--backup", f"s3:{S3_URL}/backups")
     laptop.skep("init", laptop.folder_name, f"admin@{laptop.hosts[0].address}", *options, text=f"{S3_USER}\n{S3_KEY}\n")
-    assert "database: mysql" in laptop.skep("add", "shop", str(project), "--domain", DOMAIN)
+    assert "database: mysql" in laptop.skep("add", "shop", str(project), "--domain", DOMAIN, "--samples", "replace")
     avoid_virtual_ips(laptop, "shop", "wordpress", "db")
     laptop.install()
 

@@ -35,6 +35,7 @@ def add(
     data: tuple[str, ...],
     release: str | None,
     checks: tuple[str, ...],
+    variables: tuple[str, ...],
     update: bool,
     verbose: bool,
     **replies: tuple[str, ...],
@@ -52,6 +53,7 @@ def add(
     Examples:
       skep add shop ../shop --domain shop.example.org
       skep add shop ../shop -c compose.prod.yaml --mount src=code
+      skep add shop ../shop --samples replace --publish closed
       skep add shop --update
       skep add proxy --update
     """
@@ -65,20 +67,22 @@ def add(
         data=data,
         release=release,
         checks=checks,
+        variables=variables,
         replies=replies,
     )
     is_short = is_brief(verbose=verbose)
+    command = ["skep", "add", name, *([directory] if directory else []), *(["--update"] if update else [])]
     if update or directory is None:
-        _update(name, directory, answers_for, is_short=is_short)
+        _update(name, directory, answers_for, command, is_short=is_short)
     else:
-        _add(name, directory, answers_for(directory), is_short=is_short)
+        _add(name, directory, answers_for(directory), command, is_short=is_short)
 
 
-def _add(name: str, directory: str, answers: Answers, *, is_short: bool) -> None:
+def _add(name: str, directory: str, answers: Answers, command: list[str], *, is_short: bool) -> None:
     folder = Folder.open()
     secrets = Secrets.unlock(folder)
     destination = find_destination(secrets, name)
-    addition = interview(partial(plan_addition, open_project(directory, answers.files), destination), answers)
+    addition = interview(partial(plan_addition, open_project(directory, answers.files), destination), answers, command)
     old_format = folder.marker.format
     write_draft(addition.draft, secrets)
     if is_short:
@@ -90,7 +94,9 @@ def _add(name: str, directory: str, answers: Answers, *, is_short: bool) -> None
     say(next_step(folder, addition.stack))
 
 
-def _update(name: str, directory: str | None, answers_for: Callable[[str], Answers], *, is_short: bool) -> None:
+def _update(
+    name: str, directory: str | None, answers_for: Callable[[str], Answers], command: list[str], *, is_short: bool
+) -> None:
     folder = Folder.open()
     secrets = Secrets.unlock(folder)
     if undo_killed_update(folder, name):
@@ -105,7 +111,7 @@ def _update(name: str, directory: str | None, answers_for: Callable[[str], Answe
         raise CommandError(f"the project of {name} is not at {printable(root)}: {advice}")
     answers = answers_for(root)
     project = open_project(root, (*answers.files, *existing.answers.files))
-    update = interview(partial(plan_update, project, existing), answers)
+    update = interview(partial(plan_update, project, existing), answers, command)
     old_format = folder.marker.format
     if update.has_changes:
         write_update(update, secrets)

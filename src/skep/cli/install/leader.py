@@ -68,6 +68,7 @@ class ApiLeader:
     _rebuild_plan: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """Empty unless this install is a rebuild."""
     _previewed_by: Client | None = None
+    _new_stacks: frozenset[str] = frozenset()
     _delivered_by: Client | None = None
 
     def close(self) -> None:
@@ -156,6 +157,7 @@ class ApiLeader:
         self._told = [*stacks.lines, *stack_lines]
         self.options = replace(self.options, refused=stacks.refusals)
         self.blocked = stacks.blocked
+        self._new_stacks |= stacks.new
         sections = {
             "Groups": self.machines.plan_new_swarm() if is_new and not client else groups,
             "Repositories": repositories,
@@ -287,7 +289,7 @@ class ApiLeader:
 
     def domain_lines(self) -> list[str]:
         """The domains, and whether each answers now. Empty if the install has not got as far as the stacks."""
-        return probed_domain_lines(self._delivered_by) if self._delivered_by else []
+        return probed_domain_lines(self._delivered_by, new=self._new_stacks) if self._delivered_by else []
 
     def _deliver_content(self, client: Client, require_lock: Callable[[], None]) -> list[str]:
         """Deliver the repositories and the stacks, and return the failures.

@@ -66,6 +66,7 @@ class ApiRelease:
     """The stacks that are due or get built, without those that the plan has refused."""
     _steps: ReleaseSteps | None = None
     _has_delivered: bool = False
+    _new_stacks: frozenset[str] = frozenset()
 
     @property
     def stacks(self) -> Sequence[FolderStack]:
@@ -104,6 +105,7 @@ class ApiRelease:
         plan = pending.finish()
         self.options = replace(self.options, refused=plan.refusals)
         self.blocked = plan.blocked
+        self._new_stacks |= plan.new
         self._deployable = plan.due.union(self._built(stacks)).difference(plan.refusals)
         self._told = self._begin_short_report(plan, stacks) if self.options.is_short else plan.lines
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in stacks})
@@ -201,8 +203,10 @@ class ApiRelease:
         if not self._has_delivered:
             return []
         if self._steps:
-            return probed_domain_lines(self._client, self.options.named, self._steps.has_told_domains)
-        return probed_domain_lines(self._client, self.options.named)
+            return probed_domain_lines(
+                self._client, self.options.named, self._steps.has_told_domains, new=self._new_stacks
+            )
+        return probed_domain_lines(self._client, self.options.named, new=self._new_stacks)
 
     def _with_retries(self, call: Callable[[], T]) -> T:
         return next(poll(self._client, call, say, deadline_s=time.monotonic() + self.options.timeout_s))

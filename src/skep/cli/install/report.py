@@ -33,22 +33,34 @@ def begin_plan(folder: Folder, ignored: Iterable[Fault], converted: Mapping[str,
 
 
 def probed_domain_lines(
-    client: Client, stacks: Collection[str] = (), is_told: Callable[[KeyView], bool] = lambda _: False
+    client: Client,
+    stacks: Collection[str] = (),
+    is_told: Callable[[KeyView], bool] = lambda _: False,
+    *,
+    new: Collection[str] = (),
 ) -> list[str]:
     """The domains of these stacks, or of the whole site, and whether each answers. It awaits new certificates.
 
-    A workload is left out if the state of its domains `is_told` already.
+    A workload is left out if the state of its domains `is_told` already. The `new` stacks have had their first deploy.
     """
     try:
         status = client.get("/v1/status", returns=Status)
         views = [view for view in with_new_probes(client, objects(status)) if not stacks or view["stack"] in stacks]
+        unclaimed = domains_at([url for view in views if view["stack"] in new and (url := view["url"])])
         views = [view for view in views if not is_told(view)]
         with open_progress() as progress:
             views = after_certificate_orders(client, views, progress.say)
     except CommandError as error:
         return [f"Domains: not checked, because {plain(str(error))}"]
     found = domains_at([*(url for view in views if (url := view["url"])), *_undeployed_urls(status, stacks)])
-    return _short_domain_lines(found) if active_board() else lines_of(found)
+    return [*(_short_domain_lines(found) if active_board() else lines_of(found)), *_log_in_lines(unclaimed)]
+
+
+def _log_in_lines(new: Sequence[Domain]) -> list[str]:
+    """skep can see neither a login inside an image, nor a page for the setup."""
+    names = ", ".join(dict.fromkeys(domain.name for domain in new if domain.is_routed))
+    risk = "the first visitor may be able to claim a new application, or to use its default login"
+    return [plain(f"Log in now at {names}: {risk}.")] if names else []
 
 
 def _undeployed_urls(status: Status, stacks: Collection[str]) -> list[UrlView]:

@@ -30,6 +30,7 @@ from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.proxy_lines import proxy_suggestions
 from skep.planner.doctor.public_traffic import traffic_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
+from skep.planner.stacks.samples import sample_findings
 from skep.planner.volumes.sites import SwarmData, sites
 from skep.ports import Clock
 
@@ -72,6 +73,7 @@ class Doctor:
             found = [*swarm_findings(nodes), *subnets.subnet_findings(usage)]
             workloads = await self.workloads(cluster)
             found += port_findings(data.services, workloads)
+            found += sample_findings(workloads)
             checks = [
                 self._check_nodes(session, data, usage),
                 _check_networks(session, data, usage, workloads),

@@ -33,6 +33,7 @@ from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_network, references
 from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
 from skep.planner.stacks.private_ports import private_port_faults, private_ports_of
+from skep.planner.stacks.samples import sample_faults
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 
@@ -64,9 +65,9 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
 
 
 def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
-    """Refuse new host folders that the backups would lack, and new private ports. No rebuild or rollback calls this.
+    """Refuse new host folders that the backups would lack, new private ports, and new published passwords.
 
-    Those of a removed stack are not new, since it must be deployed again for a restore.
+    No rebuild or rollback calls this. Those of a removed stack are not new, since a restore needs its deploy.
     """
     before = survey.before
     contents = survey.spec.contents
@@ -78,6 +79,7 @@ def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
     if survey.cluster.kind is ClusterKind.SWARM and (wanted := private_ports_of(survey.workloads, contents)):
         known = private_ports_of(earlier, stored.contents) if stored else ()
         yield from _lasting(private_port_faults(survey.spec.name, wanted, known, survey.unmanaged()))
+    yield from sample_faults(survey.spec, {workload.name for workload in (*earlier, *survey.unmanaged())})
 
 
 def skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:

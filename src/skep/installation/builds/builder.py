@@ -13,7 +13,7 @@ from itertools import groupby
 
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.guard import BuildGuard, MakeRoom
-from skep.installation.builds.leaks import leak_warnings
+from skep.installation.builds.leaks import leak_refusals, leak_warnings
 from skep.installation.builds.origins import Origin, Origins, Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.builds.secret_steps import secrets_digest
@@ -171,7 +171,7 @@ class FolderBuilder:
                 self.staying[build.name] = freshness_of(self._folder, build, self._digest)
                 lines.append(_age_line(build, record, self.staying[build.name]))
         if self._due:
-            refusals += self._obstacles(states)
+            refusals += (*self._obstacles(states), *self._leaks())
         if refusals:
             raise RefusedError("\n".join(refusals if self._restores else [*refusals, "Nothing was changed."]))
         for due in self._due:
@@ -217,6 +217,11 @@ class FolderBuilder:
                 f"Warning: {build.name}: this source may differ from that of the lost build "
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
+
+    def _leaks(self) -> Iterator[str]:
+        """The refusals of new builds. The repetition of a lost one must not wait for an edit."""
+        for due in (due for due in self._due if not (due.kept or self._restores)):
+            yield from (f"{due.build.name}: {text}" for text in leak_refusals(self._folder.path, due.build))
 
     def _source_warnings(self, due: _Due) -> Iterator[str]:
         """The warnings about a source that is to be built, the worst first."""

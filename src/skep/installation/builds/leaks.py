@@ -9,7 +9,7 @@ from pathlib import Path
 
 from skep.installation.build_contexts import CopiedFiles
 from skep.installation.builds.origins import Source
-from skep.installation.checkout import is_tracked
+from skep.installation.checkout import git_output, is_tracked
 from skep.model.folder import MACHINES_FILE, SECRETS
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.folders import local_path
@@ -26,11 +26,16 @@ _SAMPLE_NAME = re.compile(r".*\b(?:example|sample|template|dist)\b.*")
 
 @dataclass(frozen=True, slots=True)
 class PrivateFile:
-    """A private file that the build copies. `path` begins in the main context, and `rule` in that of `ignore_file`."""
+    """A private file that the build copies. `path` begins in the main context, and `rule` in that of `ignore_file`.
+
+    is_wanted: that file has an exception for it. is_local_env: it is a `.env` that git ignores.
+    """
 
     path: str
     rule: str
     ignore_file: Path
+    is_wanted: bool
+    is_local_env: bool
 
 
 def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
@@ -42,7 +47,9 @@ def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
         copied = CopiedFiles(context, build, (name, root))
         for path in sorted(copied.below(".", _OF_OTHERS)):
             if _is_private(root, path):
-                yield PrivateFile(os.path.relpath(root / path, context), path, copied.ignore_file)
+                is_local_env = posixpath.basename(path) == ".env" and bool(git_output(root, "check-ignore", "--", path))
+                place = os.path.relpath(root / path, context)
+                yield PrivateFile(place, path, copied.ignore_file, copied.is_wanted(path), is_local_env)
 
 
 def _is_private(root: Path, path: str) -> bool:
@@ -53,11 +60,22 @@ def _is_private(root: Path, path: str) -> bool:
     return bool(is_suspect) and not is_tracked(root, root / path)
 
 
+def leak_refusals(folder: Path, build: ServiceBuild) -> Iterator[str]:
+    """The reasons not to build: each `.env` that the user keeps from git, and that the image would get unasked."""
+    for private in private_files(folder, build):
+        if private.is_local_env and not private.is_wanted:
+            yield (
+                f"git ignores {private.rule}, but the image would get it, and every host can read an image. "
+                f"Add the line `{private.rule}` to {private.ignore_file}. If the application needs the variables, give "
+                f"its service `env_file: .env`. If the image must have the file, add the line `!{private.rule}` instead"
+            )
+
+
 def leak_warnings(folder: Path, build: ServiceBuild) -> list[str]:
     """Warn if the Dockerfile copies a private file or the installation's `folder`, and `.dockerignore` lets it."""
     if not is_path(build.context):
         return []
-    warnings = [_file_warning(private) for private in private_files(folder, build)]
+    warnings = [_file_warning(private) for private in private_files(folder, build) if not private.is_wanted]
     context = local_path(folder, build.context)
     copied = CopiedFiles(context, build)
     if folder.is_relative_to(context.resolve()):

@@ -7,8 +7,10 @@ YAML's anchors. A *draft* is the stack in memory: nothing is written until the r
 
 Read `addition.py` first. It has `project.py` read the project, `decisions.py` and `encryption.py` fill in the draft
 (`draft.py`), and `trial.py` read the result. Where they would have to guess, they ask (`questions.py`).
-`decisions.py` collects the answers about mounts (`mounts.py`), data (`data.py`) and the domain (`routing.py`). They
-rest on what each container will keep (`containers.py`), and on the project's databases (`database_signs.py`).
+`decisions.py` collects the answers about variables (`variables.py`), services (`left_out.py`), mounts (`mounts.py`),
+data (`data.py`), the domain (`routing.py`) and ports (`ports.py`). They rest on what each container will keep
+(`containers.py`), and on the project's databases (`database_signs.py`). Last, `samples.py` replaces the passwords that
+the project has published (`published.py`) in the draft's secrets (`held_samples.py`, `supplied.py`).
 
 `update.py` makes the same draft for a stack that exists (`existing.py`), from the project with the stack's own secrets
 in it (`stand_ins.py`). It then keeps the user's edits (`edited_copies.py`), the variables (`kept_secrets.py`,

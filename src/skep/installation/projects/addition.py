@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from skep.installation.builds.leaks import leak_refusals
 from skep.installation.copies import NO_VERSION, version_of
 from skep.installation.hidden_code import with_hidden_code_warnings
 from skep.installation.projects.containers import Container, find_containers
@@ -16,7 +17,9 @@ from skep.installation.projects.encryption import take_files
 from skep.installation.projects.project import ProjectFiles, escaped
 from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.routing import balancer_settings
-from skep.installation.projects.trial import read_draft
+from skep.installation.projects.samples import sample_questions, take_samples
+from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
+from skep.installation.projects.trial import check_draft, read_draft
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.model.json import JsonObject
@@ -70,10 +73,17 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     if isinstance(decisions, list):
         return decisions
     draft = make_draft(decisions, destination, Previous())
-    if route := decisions.route:
+    domains = {answers.domain: decisions.route, **decisions.paths} if decisions.route else {}
+    for domain, route in domains.items():
         settings = draft.own_section("services", route.service, EXTENSION)
-        settings.update(domain=answers.domain, port=route.port, **balancer_settings(decisions.project, route))
+        settings.update(domain=domain, port=route.port, **balancer_settings(decisions.project, route))
         _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
+    check_draft(draft, destination.defaults)
+    supply_hidden_samples(draft, decisions.answers)
+    if questions := list(sample_questions(draft, decisions.answers)):
+        return questions
+    take_samples(draft, decisions.answers)
+    take_supplied(draft)
     if len(destination.repositories) == 1:
         _add_backup(draft, decisions, destination)
     _list_host_folders(draft, destination)
@@ -81,6 +91,9 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
     draft.warnings += (*stack_warnings(draft, stack, decisions), *blackout_warnings(stack, destination.neighbours))
+    for build in stack.builds:
+        leaks = leak_refusals(Path(destination.directory).parents[1], build)
+        draft.warnings += (f"no build starts yet: {leak}" for leak in leaks)
     return Addition(draft, stack, _undumped_servers(decisions, stack.contents))
 
 
@@ -93,6 +106,7 @@ def make_draft(decisions: Decisions, destination: Destination, previous: Previou
     _correct_builds(draft, destination.directory)
     take_files(draft)
     take_decisions(draft, decisions)
+    take_supplied(draft)
     draft.record = replace(
         draft.record,
         answers=decisions.answers.encode(),
@@ -157,8 +171,7 @@ def _list_host_folders(draft: Draft, destination: Destination) -> None:
         settings = draft.own_section("services", folder.service, EXTENSION)
         settings.setdefault("unsaved", []).append(escaped(folder.target))
         draft.warnings.append(
-            f"no backup will have the host folder {folder.source}, so {folder.service} lists it as `unsaved`. "
-            f"To have it saved, write `{folder.as_path}` in the project's file, and add the project again"
+            f"no backup will have the host folder {folder.source}, so {folder.service} lists it as `unsaved`"
         )
 
 

@@ -6,9 +6,10 @@ A Dockerfile for development often copies only a list of packages, or nothing, b
 import posixpath
 import re
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 
 from skep.installation.dockerfile import Stage, read_stages
-from skep.installation.projects.containers import Container, find_containers
+from skep.installation.projects.containers import Container, find_containers, target_of
 from skep.installation.projects.images import (
     CODE_FILE,
     context_of,
@@ -45,6 +46,22 @@ def code_warnings(project: Project, answers: Answers) -> Iterator[str]:
                 file = project.files.relative(dockerfile_of(project, container.builder))
                 loss = f"{name} will lack its code: it no longer mounts {path}, and {file} does not copy it"
                 yield f"{loss}. {_advice(project, container, source)}"
+            elif container.stage.base and (file := next(_lacking_programs(project, container, source), "")):
+                dockerfile = project.files.relative(dockerfile_of(project, container.builder))
+                yield f"{name} runs {file}, but no longer mounts it. Add a COPY of that file to {dockerfile}"
+
+
+def _lacking_programs(project: Project, container: Container, source: str) -> Iterator[str]:
+    """The files of a dropped mount that the container's command names, and that its build does not take."""
+    context = context_of(project, container.builder)
+    inputs = [absolute(context, pattern) for pattern in container.stage.inputs]
+    for mount in (mount for mount in container.dropped if mount["source"] == source):
+        for word in re.findall(r"[\w./-]+\.\w+|/[\w./-]+", container.command_line):
+            place = posixpath.normpath(posixpath.join(container.workdir or target_of(mount), word))
+            file = posixpath.normpath(posixpath.join(source, posixpath.relpath(place, target_of(mount))))
+            is_mounted = is_within(place, target_of(mount)) and project.files.below(file) is None
+            if is_mounted and not any("$" in one or is_within(file, one) or fnmatchcase(file, one) for one in inputs):
+                yield project.files.relative(file)
 
 
 def _code_in(project: Project, container: Container, folder: str) -> Iterator[str]:

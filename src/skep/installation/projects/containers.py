@@ -1,6 +1,7 @@
 """The container that a project's service will have in its stack: which folders are kept, and which hold code."""
 
 import posixpath
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -8,11 +9,16 @@ from skep.installation.dockerfile import Stage
 from skep.installation.projects.images import code_folders, dockerfile_of, stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers, MountKind
+from skep.model.database_images import is_data_store
 from skep.model.databases import is_within
+from skep.model.images import repository
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.shapes import Section
 
-_SYSTEM_FOLDERS = ("/etc", "/run", "/var/run", "/dev", "/sys", "/proc", "/tmp")
+_OTHER_SERVERS = re.compile(
+    r"(?:^|/)(?:rabbitmq|minio|couchdb|influxdb|neo4j|cassandra|dragonfly|mssql/server|.*postgres.*|.*mariadb.*)$"
+)
+SYSTEM_FOLDERS = ("/etc", "/run", "/var/run", "/dev", "/sys", "/proc", "/tmp")
 """A mount there, such as that of Docker's socket, is no sign that the service has a place for its data."""
 
 
@@ -65,7 +71,7 @@ class Container:
     def has_volume(self) -> bool:
         """Whether it has any place for data of which the application's settings are likely to know."""
         kept = (target for target, is_kept in self.mounts.items() if is_kept and target not in self.added)
-        return any(not any(is_within(target, folder) for folder in _SYSTEM_FOLDERS) for target in kept)
+        return any(not any(is_within(target, folder) for folder in SYSTEM_FOLDERS) for target in kept)
 
     @property
     def has_check(self) -> bool:
@@ -100,6 +106,13 @@ def target_of(mount: Section) -> str:
 def find_containers(project: Project, answers: Answers) -> dict[str, Container]:
     """The container of each active service."""
     return {name: _container(project, name, answers) for name in project.services}
+
+
+def runs_server(project: Project, name: str) -> bool:
+    """Whether a service runs a database, a cache, a queue or an object store, which checks its clients' passwords."""
+    container = _container(project, name, Answers())
+    image = container.image
+    return bool(image) and (is_data_store(image) or bool(_OTHER_SERVERS.search(repository(image))))
 
 
 def _container(project: Project, name: str, answers: Answers) -> Container:

@@ -2,18 +2,35 @@
 
 import posixpath
 import shlex
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
+from skep.installation.projects.development import development_warnings
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
 from skep.installation.projects.inherited_checks import check_questions, check_warnings, take_checks
+from skep.installation.projects.left_out import kept_proxy, service_questions, take_left_out, without_services
 from skep.installation.projects.middlewares import middleware_questions, take_middlewares
-from skep.installation.projects.mounts import likely_kind, mount_questions, mounted_paths, settle_mounts, take_mounts
+from skep.installation.projects.mounts import (
+    host_path_questions,
+    likely_kind,
+    mount_questions,
+    mounted_paths,
+    settle_mounts,
+    take_mounts,
+)
+from skep.installation.projects.ports import path_routes, publish_questions, require_ports, settle_ports, take_ports
+from skep.installation.projects.postgres_versions import (
+    settle_versions,
+    take_versions,
+    unversioned,
+    version_questions,
+    with_versions,
+)
 from skep.installation.projects.project import (
     LONE_SERVICE,
     Project,
@@ -21,12 +38,11 @@ from skep.installation.projects.project import (
     choose_files,
     is_compose_file,
     override_files,
-    read_project,
 )
-from skep.installation.projects.questions import Answers, Flag, MountKind, Question
+from skep.installation.projects.questions import USE, Answers, Flag, MountKind, Question, require_subjects
 from skep.installation.projects.releases import release_questions, release_warnings, take_release
 from skep.installation.projects.routing import Route, choose_route, find_listeners, port_questions
-from skep.installation.projects.web_ports import settle_web_ports, take_web_ports
+from skep.installation.projects.variables import dotenv_questions, read_with_variables
 from skep.model.defaults import Defaults
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import ENV_FILE
@@ -39,12 +55,14 @@ class Decisions:
     """A project without open questions. `route` is None if the user has asked for no domain.
 
     answers: the user's and the inferred ones. As the `stored` answers of a later run, they give the same stack.
+    paths: the targets of further domains, which are paths of the first.
     warnings: what is left out, and what a release would lose.
     """
 
     project: Project
     answers: Answers
     route: Route | None
+    paths: Mapping[str, Route]
     warnings: tuple[str, ...] = ()
 
 
@@ -59,39 +77,78 @@ def decide(
     earlier = stored or Answers()
     gone = [name for name in earlier.files if files.below(absolute(files.root, name)) is not None]
     named = answers.files or (() if gone else earlier.files)
-    _refuse_other_dockerfile(files, named)
-    chosen = named or choose_files(files.names)
+    is_lone = named == (DOCKERFILE,)
+    _refuse_other_dockerfile(files, () if is_lone else named)
+    chosen = () if is_lone else named or choose_files(files.names)
     if isinstance(chosen, Question):
         return [chosen, *_after_choice(chosen, lambda more: decide(files, stack, defaults, more, stored), answers)]
-    project = read_project(files, chosen, stack, defaults)
+    given = replace(answers.over(earlier), files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
+    reading = read_with_variables(files, chosen, stack, defaults, given, is_new=stored is None)
+    questions = [*(dotenv_questions(files, chosen, given) if stored is None else ()), *reading.questions]
+    if reading.project is None or (questions and given.is_interactive):
+        return questions
+    require_subjects(Flag.RUN, answers.of(Flag.RUN), reading.project.services, "service")
+    require_subjects(Flag.POSTGRES, answers.of(Flag.POSTGRES), unversioned(reading.project), "unversioned postgres")
+    if stored is None:
+        if about_services := list(service_questions(reading.project, given)):
+            return [*questions, *about_services]
+        questions += version_questions(reading.project, given)
+        given = replace(
+            settle_versions(reading.project, given), service=given.service or kept_proxy(reading.project, given)
+        )
+    project = with_versions(without_services(reading.project, given), given)
     if not project.services:
         raise RefusedError(f"the project has no active service. For profiles, set COMPOSE_PROFILES in its {ENV_FILE}")
-    given = replace(answers.over(earlier), files=tuple(files.relative(absolute(files.root, name)) for name in chosen))
+    decisions = _decide_about(project, answers, given, stored, defaults, questions)
+    if isinstance(decisions, list):
+        return decisions
+    warnings = [f"the project no longer has {name}" for name in gone]
+    if not named:
+        warnings += (f"{name} is left out, since no -c names it" for name in override_files(files.names))
+    return replace(decisions, warnings=(*warnings, *_warnings(decisions, stack, stored)))
+
+
+def _decide_about(
+    project: Project, flags: Answers, given: Answers, stored: Answers | None, defaults: Defaults, others: list[Question]
+) -> Decisions | list[Question]:
+    """The decisions about a project whose services are settled. `given` has the `flags` and the stored replies."""
+    earlier = stored or Answers()
     listeners = find_listeners(project)
     route = choose_route(listeners, given) if given.domain else None
-    questions = _questions(project, given, stored)
+    questions = [
+        *others,
+        *_questions(project, given, stored),
+        *host_path_questions(project, settle_mounts(project, given, earlier)),
+    ]
     if isinstance(route, Question):
         return [*questions, route, *port_questions(listeners, route, given)]
     if route:
         given = replace(given, routes={route.service: route.port})
+    require_ports(project, flags, given)
+    questions += publish_questions(project, replace(given, behind_proxy=earlier.behind_proxy), defaults)
+    paths = path_routes(project, given)
+    given = replace(given, routes={**given.routes, **{one.service: one.port for one in paths.values()}})
     questions += middleware_questions(project, given)
     if stored is None:
         questions += (*release_questions(project, given), *check_questions(project, given, route))
     if any(given.is_interactive or not question.is_optional for question in questions):
         return questions
     settled = settle_data(project, settle_mounts(project, given, earlier), stored)
-    settled = settle_web_ports(project, settled, earlier, route, defaults)
-    warnings = [f"the project no longer has {name}" for name in gone]
-    if not named:
-        warnings += (f"{name} is left out, since no -c names it" for name in override_files(files.names))
-    warnings += _dropped_answers(earlier, settled)
-    warnings += code_warnings(project, settled)
-    warnings += data_warnings(project, stack, settled, stored)
+    return Decisions(project, settle_ports(project, settled, earlier, defaults), route, paths)
+
+
+def _warnings(decisions: Decisions, stack: str, stored: Answers | None) -> Iterator[str]:
+    project = decisions.project
+    settled = decisions.answers
+    yield from _dropped_answers(stored or Answers(), settled)
+    yield from code_warnings(project, settled)
+    yield from data_warnings(project, stack, settled, stored)
     if stored is None:
-        warnings += (*release_warnings(project, settled), *check_warnings(project, settled, route))
-    elif given.release or given.checks:
-        warnings.append(f"an update ignores {Flag.RELEASE} and {Flag.CHECK}, whose settings are in your compose.yaml")
-    return Decisions(project, settled, route, tuple(warnings))
+        yield from release_warnings(project, settled)
+        yield from check_warnings(project, settled, decisions.route)
+        yield from development_warnings(project, settled)
+    elif settled.release or settled.checks:
+        yield f"an update ignores {Flag.RELEASE} and {Flag.CHECK}, whose settings are in your compose.yaml"
 
 
 def _refuse_other_dockerfile(files: ProjectFiles, named: Sequence[str]) -> None:
@@ -155,7 +212,9 @@ def take_decisions(draft: Draft, decisions: Decisions) -> None:
         _add_lone_service(draft, decisions.answers)
     draft.warnings += decisions.warnings
     take_mounts(draft, decisions.answers)
-    take_web_ports(draft, decisions.answers)
+    take_ports(draft, decisions.answers)
+    take_left_out(draft)
+    take_versions(draft)
     take_middlewares(draft, decisions.answers)
     if not draft.previous.exists:
         take_release(draft, decisions.answers)
@@ -173,6 +232,6 @@ def _add_lone_service(draft: Draft, answers: Answers) -> None:
         key = path_key(target.strip("/"))
         service.setdefault("volumes", []).append(f"{key}:{target}")
         draft.section("volumes", key)
-    if ENV_FILE in draft.project.files.names:
-        command = shlex.join(["skep", "env", "import", draft.name, absolute(draft.project.files.root, ENV_FILE)])
+    if ENV_FILE in draft.project.files.names and not answers.of(Flag.DOTENV):
+        command = shlex.join(["skep", "add", draft.name, "--update", Flag.DOTENV, USE])
         draft.warnings.append(f"{ENV_FILE} is left out, since no Compose file reads it. To use it, run `{command}`")

@@ -9,8 +9,9 @@ from skep.installation.projects.data import update_command
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import stage_of
+from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import Project
-from skep.installation.projects.questions import Answers
+from skep.installation.projects.questions import CLOSED, Answers, Flag
 from skep.installation.projects.routing import LOOP_RISK, Route, find_listeners
 from skep.model.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
 from skep.model.json import JsonObject
@@ -32,10 +33,10 @@ _RULE_PATH = re.compile(r"Path(?:Prefix)?\(`(/[\w./-]+)`")
 def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator[str]:
     """The warnings about the stack that a finished draft gives."""
     yield from _volume_warnings(draft, stack)
-    yield from _port_warnings(stack)
+    yield from _port_warnings(stack, decisions.answers)
     if decisions.route:
         yield from _proxy_warnings(draft.project, decisions.route, decisions.answers)
-        yield from _listener_warnings(draft.project, decisions.route, decisions.answers.domain)
+        yield from _listener_warnings(draft.project, decisions.answers)
     yield from _external_warnings(stack)
     yield from _host_warnings(draft)
 
@@ -50,11 +51,13 @@ def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:
                 yield f"each release empties {target} of {name}, a VOLUME of its Dockerfile. {advice}"
 
 
-def _port_warnings(stack: Stack) -> Iterator[str]:
-    """The ports that stay published. A project often has some that are meant only for a developer's computer."""
-    if ports := [port for service in stack.contents.services for port in open_ports(service.body)]:
-        advice = "To close a service's ports, give it `ports: !override []`"
-        yield f"a deploy opens these ports to everybody: {ports_text(ports)}. {advice}"
+def _port_warnings(stack: Stack, answers: Answers) -> Iterator[str]:
+    """The ports that an older stack publishes without an answer, and those that the proxy needs."""
+    unanswered = (one for one in present_ports(stack.project) if one not in answers.of(Flag.PUBLISH))
+    if subjects := [one for one in unanswered if one.partition(":")[0] not in answers.own_ports]:
+        command = f"skep add {stack.name} --update {Flag.PUBLISH} {subjects[0]}={CLOSED}"
+        yield f"these ports are open to everybody: {', '.join(subjects)}. To close one, run `{command}`"
+    ports = [port for service in stack.contents.services for port in open_ports(service.body)]
     if taken := [port for port in ports if port.protocol == "tcp" and port.number in PROXY_PORTS]:
         advice = "Give the application `x-skep: {domain: NAME, port: PORT}`, and close these ports"
         yield f"if the installation has a proxy, a plan refuses these ports: {ports_text(taken)}. {advice}"
@@ -76,28 +79,30 @@ def _external_warnings(stack: Stack) -> Iterator[str]:
 def blackout_warnings(stack: Stack, neighbours: Sequence[JsonObject]) -> Iterator[str]:
     """The services whose releases interrupt a domain. Only a first `add` prints these, since each plan does too.
 
+    Only plans say that a failed release is not rolled back, because there is nothing to do about it yet.
     Only the user can let two containers share a volume: no file of a project shows that it will never hold SQLite.
     `neighbours` are the specs of the installation's other services, whose proxy may hold the requests.
     """
     specs = [*neighbours, *(service.body for service in stack.contents.services)]
     for service in stack.contents.services:
-        if note := blackout_note(service, specs, rolls_back=False):
+        if note := blackout_note(service, specs, rolls_back=True):
             yield note
 
 
 def _proxy_warnings(project: Project, route: Route, answers: Answers) -> Iterator[str]:
     """The parts of the project's own proxy that the installation's proxy replaces, or bypasses."""
     for name in answers.behind_proxy:
-        if name != route.service:
+        if name not in (route.service, *answers.of(Flag.RUN)):
             advice = "If it is the project's own proxy, leave it out with `profiles: [off]`"
             yield f"{name} publishes a port of the installation's proxy, which stays closed. {advice}. {LOST_ROUTES}"
     if any(listener.ends_https and listener.service == route.service for listener in find_listeners(project)):
         yield f"{route.service} {LOOP_RISK}. Let it serve plain HTTP on port {route.port}"
 
 
-def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[str]:
-    """The further services that visitors have reached, such as one for WebSockets beside the application."""
-    if _WEB_SERVER.search(find_containers(project, Answers())[route.service].image):
+def _listener_warnings(project: Project, answers: Answers) -> Iterator[str]:
+    """The further services that a proxy has served, such as one for WebSockets beside the application."""
+    containers = find_containers(project, Answers())
+    if any(_WEB_SERVER.search(containers[name].image) for name in answers.routes):
         return  # it passes their requests on
     offers: dict[str, str] = {}
     for listener in find_listeners(project):
@@ -106,10 +111,12 @@ def _listener_warnings(project: Project, route: Route, domain: str) -> Iterator[
         rules = " ".join(value for label, value in labels.items() if _RULE_LABEL.fullmatch(label))
         ports = listener.ports or listener.image_ports
         is_proxy = listener.is_auxiliary or listener.ends_https
-        if listener.service == route.service or is_proxy or not ports or not (rules or service.get("ports")):
+        is_answered = any(subject.startswith(f"{listener.service}:") for subject in answers.of(Flag.PUBLISH))
+        was_reached = rules or (service.get("ports") and not is_answered)
+        if listener.service in answers.routes or is_proxy or not ports or not was_reached:
             continue
         path = next(iter(_RULE_PATH.findall(rules)), "/PATH").rstrip("/")
-        offers[listener.service] = f"`x-skep: {{domain: {split_domain(domain)[0]}{path}, port: {ports[0]}}}`"
+        offers[listener.service] = f"`x-skep: {{domain: {split_domain(answers.domain)[0]}{path}, port: {ports[0]}}}`"
     unknown = [name for name, keys in offers.items() if "/PATH," in keys]
     grouped = unknown if len(unknown) > 1 else []
     for name in (name for name in offers if name not in grouped):

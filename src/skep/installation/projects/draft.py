@@ -5,6 +5,7 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from itertools import chain, count
 from typing import Any
 
@@ -15,6 +16,7 @@ from ruamel.yaml.representer import RoundTripRepresenter
 from skep.installation.add_record import RECORD_KEY, AddRecord
 from skep.installation.copies import Origin, digest_of, encode_origins, update_command
 from skep.installation.projects.project import Project, escaped
+from skep.installation.projects.published import Published, published_passwords
 from skep.model.errors import RefusedError
 from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, SUFFIX
 from skep.specs.compose.folder import FILE_NAMES
@@ -99,6 +101,9 @@ class Draft:
     document: the content of `generated.yaml`, which each update writes anew.
     own_document: the content of the user's `compose.yaml`, which only a first `add` writes.
     passwords: the variable that stands for each password of the copies, by the password's position.
+    readers: for each secret that is an `env_file`, its services.
+    supplied: by service, the variables that only the stack gives it, as `generated.yaml` writes them.
+    replaced: the names of the samples that have new values. logins: the command that shows each such login.
     record: the facts for the next update, which `generated.yaml` holds too.
     copied_from: the original of each copy.
     warnings: the differences from the project that the reader of stacks cannot see.
@@ -115,6 +120,11 @@ class Draft:
         self.document: dict[str, Any] = {}
         self.own_document: dict[str, Any] = {EXTENSION: dict(_SETTINGS), "include": [f"./{GENERATED_FILE}"]}
         self.passwords: dict[str, str] = {}
+        self.readers: dict[str, set[str]] = {}
+        earlier = self.previous.record.supplied if self.previous.record else {}
+        self.supplied = {service: dict(variables) for service, variables in earlier.items()}
+        self.replaced: list[str] = []
+        self.logins: dict[str, str] = {}
         self.record = AddRecord(_require_text(posixpath.relpath(project.files.root, directory)))
         self.warnings: list[str] = []
         self.copied_from: dict[str, Origin] = {}
@@ -123,6 +133,11 @@ class Draft:
         # The copies never move back, since the volumes of `./paths` are named after their place.
         earlier_place = self.previous.record.copies_in if self.previous.record else ""
         self.copies_in = COPIES_FOLDER if has_clash else earlier_place
+
+    @cached_property
+    def published(self) -> Published:
+        """The passwords that strangers know."""
+        return published_passwords(self.project)
 
     def section(self, *keys: str) -> dict[str, Any]:
         """The mapping at these keys of `generated.yaml`, which is created if necessary."""
@@ -169,6 +184,8 @@ class Draft:
         name = next(one for one in usable if self.secrets.get(one, value) == value)
         self.secrets[name] = value
         self.origins[name] = origin
+        if env_file_of:
+            self.readers.setdefault(name, set()).add(env_file_of)
         return escaped(f"../../{SECRETS}/{name}{SUFFIX}")
 
     def _kept_names(self, origin: str, service: str) -> list[str]:

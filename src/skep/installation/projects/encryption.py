@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft, Override, as_written
 from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
-from skep.installation.projects.samples import published_passwords, sample_marks, variables_in, written_variables
-from skep.installation.projects.settings_secrets import encrypt_file, needs_secret, replace_config
+from skep.installation.projects.published import Published, sample_marks, variables_in, written_variables
+from skep.installation.projects.settings_secrets import needs_secret, replace_config
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, ENV_SECRET
 from skep.model.user_text import decode
@@ -40,28 +40,28 @@ def take_files(draft: Draft) -> None:
     for path, content in project.texts.items():
         if path not in project.variable_files:
             draft.copy(path, replacement.texts.get(path, content))
-    published = published_passwords(project)
-    _take_dotenv(draft, replacement.variables, published)
+    _take_dotenv(draft, replacement.variables)
     in_place = [project.dotenv] if draft.place(project.dotenv) == f"./{ENV_FILE}" else []
     for service, sources in project.env_files.items():
         if any(source["path"] not in in_place for source in sources):
-            draft.section("services", service)["env_file"] = Override(list(_env_files(draft, service, published)))
+            draft.section("services", service)["env_file"] = Override(list(_env_files(draft, service)))
     for kind in ("configs", "secrets"):
         for key, definition in project.document.section(kind).items():
             if "file" in definition and not is_external(definition):
                 _take_object(draft, kind, key, definition)
 
 
-def _take_dotenv(draft: Draft, added: Mapping[str, str], published: set[str]) -> None:
+def _take_dotenv(draft: Draft, added: Mapping[str, str]) -> None:
     """Encrypt the project's `.env`, with the variables that stand for the passwords of the copies."""
     project = draft.project
     name = draft.name + ENV_SECRET
     if project.dotenv in project.texts:
         draft.secrets[name] = project.texts[project.dotenv]
         draft.origins[name] = project.files.relative(project.dotenv)
-    marks = "" if draft.previous.exists else sample_marks(written_variables(_text(project, project.dotenv)), published)
-    marks += "".join(sample_mark(variable, value) for variable, value in added.items())
-    if marks:
+    written = {} if draft.previous.exists else written_variables(_text(project, project.dotenv))
+    marks = sample_marks(written, draft.published)
+    marks += "".join(sample_mark(variable, value) for variable, value in added.items() if value in draft.published)
+    if marks or added:
         draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added) + marks)
         draft.origins.setdefault(name, PASSWORDS_ORIGIN)
 
@@ -81,7 +81,7 @@ def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None
         draft.copy(path, content)
     elif kind == "secrets":
         written = {name: as_written(definition, name) for name in definition}
-        draft.section(kind)[key] = Override({**written, "file": encrypt_file(draft, path, content)})
+        draft.section(kind)[key] = Override({**written, "file": draft.encrypt(path, content)})
     elif is_confidential(project, path, content):
         name = project.files.relative(path)
         raise RefusedError(
@@ -93,7 +93,7 @@ def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None
         draft.copy(path, content)
 
 
-def _env_files(draft: Draft, service: str, published: set[str]) -> Iterator[object]:
+def _env_files(draft: Draft, service: str) -> Iterator[object]:
     """The entries of a service's `env_file`. A secret is read literally, so its quotes and variables are resolved."""
     project = draft.project
     report = Report(as_compose=True)
@@ -111,7 +111,7 @@ def _env_files(draft: Draft, service: str, published: set[str]) -> Iterator[obje
         if path == project.dotenv:
             yield {**source, "path": ENV_FILE}
         elif path in project.texts:
-            secret = draft.encrypt(path, _literal(entries, variables, published, name), env_file_of=service)
+            secret = draft.encrypt(path, _literal(entries, variables, draft.published, name), env_file_of=service)
             yield {"path": secret, "format": "raw"}
         else:
             yield {**source, "path": escaped(draft.place(path))}
@@ -128,7 +128,7 @@ def _text(project: Project, path: str) -> str:
     return decode(project.texts.get(path, b"")).replace("\r\n", "\n")
 
 
-def _literal(entries: Iterable[Entry], variables: Mapping[str, str], published: set[str], file: str) -> bytes:
+def _literal(entries: Iterable[Entry], variables: Mapping[str, str], published: Published, file: str) -> bytes:
     """The entries without quotes. A bare name takes its value from `variables`. Raises InvalidError."""
     values = {name: variables.get(name) if value is None else value for name, value, _ in entries}
     marks = sample_marks({name: value for name, value in values.items() if value}, published)

@@ -9,13 +9,19 @@ from pathlib import Path
 from skep.installation.checkout import git_output
 from skep.installation.projects.draft import Draft, KeptSecret
 from skep.installation.projects.project import ProjectFiles
-from skep.installation.projects.samples import committed_text, sample_marks
+from skep.installation.projects.published import Published, committed_text, published_in_settings, sample_marks
 from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
+from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.env_edits import EnvText, Line, LiteralText, decode_variables
 from skep.specs.compose.env_files import parse_dotenv
 from skep.specs.compose.host import absolute
-from skep.specs.compose.password_texts import passwords_of
+from skep.specs.compose.password_texts import (
+    is_password_variable,
+    passwords_in_settings,
+    passwords_of,
+    settings_passwords,
+)
 from skep.specs.compose.report import Report
 
 
@@ -24,12 +30,14 @@ class SecretChanges:
     """Collects the changes of one update.
 
     old_words, new_words: the words in the copies of the Compose files, and in the project's own.
+    references: the variables that stand for the copies' passwords, or that the stack supplies.
     notes: the variables and secrets that are added. warnings: the differences that stay.
     """
 
     stack: str
     old_words: Collection[str]
     new_words: Collection[str]
+    references: Collection[str] = ()
     notes: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
@@ -40,7 +48,7 @@ class SecretChanges:
         values = variables_of(local)
         committed = committed_text(path)
         published = {word for name, value in values.items() for word in passwords_of(name, value) if word in committed}
-        marks = sample_marks(values, published)
+        marks = sample_marks(values, Published(frozenset(published)))
         marked = local.joined([*(line.text for line in local.lines), marks]).encode()
         return self._merged(self.stack + ENV_SECRET, kept or KeptSecret(b""), marked, files, path)
 
@@ -76,7 +84,7 @@ class SecretChanges:
         taken = [name for name in new if name not in removed and (not is_ignored or self._is_newly_used(name))]
         if left := [name for name in new if name not in taken]:
             self.warnings.append(f"the stack lacks {', '.join(left)} of {file}. {self._advice(secret, left)}")
-        self._compare_variables(secret, variables_of(ours), variables_of(theirs), file)
+        self._compare_variables(secret, ours, variables_of(theirs), file)
         self._name_dropped(secret, set(ours.names()).difference(theirs.names()), path, file)
         if not taken:
             return kept.value
@@ -88,14 +96,23 @@ class SecretChanges:
         """Whether the Compose files have gained a variable. An ignored file also has a developer's own, like DEBUG."""
         return name in self.new_words and name not in self.old_words
 
-    def _compare_variables(self, secret: str, ours: Mapping[str, str], theirs: Mapping[str, str], file: str) -> None:
-        if differing := [name for name, value in theirs.items() if ours.get(name, value) != value]:
+    def _compare_variables(self, secret: str, text: EnvText, theirs: Mapping[str, str], file: str) -> None:
+        """Name the values that differ, unless the project has only a sample or an empty password."""
+        ours = variables_of(text)
+        marks = "".join(line.text for line in text.lines if not line.name)
+        differing = [
+            name
+            for name, value in theirs.items()
+            if ours.get(name, value) != value and sample_mark(name, value).strip() not in marks
+            if value or not is_password_variable(name, ours[name])
+        ]
+        if differing:
             fact = f"the stack keeps its own {', '.join(differing)}, although {file} has other values"
             self.warnings.append(f"{fact}. {self._advice(secret, differing)}")
 
     def _name_dropped(self, secret: str, only_ours: set[str], path: str, file: str) -> None:
         """Name the variables that the project has deleted. Only its history tells them from the user's own."""
-        if only_ours and (dropped := sorted(only_ours & _deleted_names(Path(path)))):
+        if only_ours and (dropped := sorted(only_ours.difference(self.references) & _deleted_names(Path(path)))):
             advice = f"If nothing needs them, run `{env_command('unset', self.stack, secret, dropped)}`"
             self.warnings.append(f"the stack keeps {', '.join(dropped)}, which {file} no longer has. {advice}")
 
@@ -103,11 +120,27 @@ class SecretChanges:
         return f"To set a variable, run `{env_command('set', self.stack, secret, names[:1])}`"
 
     def _compare_file(self, secret: str, kept: bytes, local: bytes, path: str) -> None:
-        if kept != local:
-            command = f"skep secret set {secret} --replace --raw < {shlex.quote(path)}"
-            self.warnings.append(
-                f"the stack keeps its secret {secret}, although its file differs. To take that, run `{command}`"
-            )
+        """Name a file that differs in more than its published passwords. Taking it would put them back."""
+        ours = decode(kept, "replace")
+        theirs = decode(local, "replace")
+        known = Published(frozenset(published_in_settings(path)))
+        samples = {one for one in passwords_in_settings(theirs) - passwords_in_settings(ours) if one in known}
+        is_sample = len(theirs.split()) == 1 and (theirs.strip() in known or committed_text(path) == theirs)
+        if kept == local or is_sample or (samples and _without_passwords(ours) == _without_passwords(theirs)):
+            return
+        fact = f"the stack keeps its secret {secret}, although its file differs"
+        command = f"skep secret set {secret} --replace --raw < "
+        if samples:
+            advice = f"Save `skep secret get {secret}` to a file, change that, and run `{command}FILE`"
+            self.warnings.append(f"{fact}. That file has published passwords. {advice}")
+        else:
+            self.warnings.append(f"{fact}. To take that, run `{command}{shlex.quote(path)}`")
+
+
+def _without_passwords(settings: str) -> str:
+    for password in reversed(settings_passwords(settings)):
+        settings = settings[: password.span[0]] + settings[password.span[1] :]
+    return settings
 
 
 def env_command(verb: str, stack: str, secret: str, names: Sequence[str]) -> str:

@@ -11,13 +11,12 @@ from skep.installation.projects.draft import RESET, Draft, Override
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import DROP, KEEP, Answers, Flag, Question
 from skep.model.errors import RefusedError
-from skep.model.traefik_labels import Middleware, Router, is_routing_label, other_guards, routers_in
+from skep.model.traefik_labels import Middleware, Router, is_routing_label, is_traefik, other_guards, routers_in
 from skep.specs.compose.password_texts import passwords_in
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.variables import PROJECT_NAME
 
 _ENTRY_POINT = re.compile(r"entrypoints[._][^._]+[._]http[._]middlewares=(.+)", re.IGNORECASE)
-_TRAEFIK = re.compile(r"(?:^|/)traefik(?:[:@]|$)")
 _LABEL_NAME = re.compile(r"(?>\$\{[^}]*\}|[^=])*+=")
 _SHORT_HOST = re.compile(r"://[^./]+(?:/|$)")
 
@@ -141,7 +140,7 @@ def _of_entry_points(project: Project) -> str:
     """The middlewares that the flags and variables of the project's own Traefik put before every router."""
     names: list[str] = []
     for service in _all_services(project):
-        if _TRAEFIK.search(service.get("image", "")):
+        if is_traefik(service.get("image", "")):
             variables = (f"{name}={value}" for name, value in service.section("environment").items())
             found = map(_ENTRY_POINT.search, (*service.get("command", ()), *variables))
             names += (match[1] for match in found if match)

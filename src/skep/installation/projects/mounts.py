@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.installation.projects.containers import Container, find_containers, source_of, target_of
+from skep.installation.projects.containers import SYSTEM_FOLDERS, Container, find_containers, source_of, target_of
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
 from skep.installation.projects.images import CODE_FILE, context_of
@@ -33,6 +33,12 @@ _VARIABLE = re.compile(r"\$\{[^}]*\}")
 _BUILT_FOLDERS = ("node_modules", "vendor", ".venv", "venv", ".next", ".nuxt", "deps", "_build")
 _BAD_CHARACTER = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 """A control character, or a byte of a file name that is not UTF-8."""
+_PROJECT_KINDS = (MountKind.CODE, MountKind.SETTINGS, MountKind.DATA)
+_HOST_KINDS = (MountKind.DATA, MountKind.HOST)
+_HOST_SYSTEM = (*SYSTEM_FOLDERS, "/var/lib/docker", "/lib/modules", "/usr/share/zoneinfo")
+_HOST_VOLUMES = "host"
+"""The folder of the `./paths` that replace absolute ones."""
+_SETTINGS_FILE = re.compile(r".*(?:\.(?:conf|cnf|cfg|ini|toml|ya?ml|xml|sql|sh|template|properties)|/Caddyfile)")
 _SHORT_KEYS = {"type", "source", "target", "read_only"}
 
 
@@ -45,6 +51,22 @@ def mounted_paths(project: Project) -> dict[str, list[tuple[str, Section]]]:
     return uses
 
 
+def host_paths(document: Section) -> dict[str, list[tuple[str, Section]]]:
+    """The services that can write each absolute path, with their mounts. A host's system folders do not count."""
+    uses: dict[str, list[tuple[str, Section]]] = {}
+    for name, service in document.section("services").items():
+        for mount in (mount for mount in service.get("volumes", ()) if not mount.get("read_only")):
+            path = _host_path(mount)
+            if path and not any(is_within(path, folder) for folder in _HOST_SYSTEM) and path != "/":
+                uses.setdefault(path, []).append((name, mount))
+    return uses
+
+
+def _host_path(mount: Section) -> str:
+    is_absolute = mount["type"] == "bind" and RELATIVE not in mount and mount.get("source", "").startswith("/")
+    return posixpath.normpath(mount["source"]) if is_absolute else ""
+
+
 def settle_mounts(project: Project, answers: Answers, stored: Answers) -> Answers:
     """Add the decisions that are stored or inferred. Raises RefusedError for a new answer that suits no mount.
 
@@ -52,16 +74,20 @@ def settle_mounts(project: Project, answers: Answers, stored: Answers) -> Answer
     """
     files = project.files
     sources = {path: uses[0][1]["source"] for path, uses in mounted_paths(project).items()}
+    known = [*sources, *host_paths(project.document)]
+
+    def fault_of(path: str, kind: MountKind) -> str:
+        if path in sources:
+            return _kind_fault(kind, files.below(sources[path]))
+        return "" if kind in _HOST_KINDS else f"is an absolute path, which takes {' or '.join(_HOST_KINDS)}"
+
     for path, kind in answers.mounts.items():
-        if path not in sources:
-            raise RefusedError(f"{Flag.MOUNT}: no service mounts {path}{did_you_mean(path, sources)}")
-        if fault := _kind_fault(kind, files.below(sources[path])):
+        if path not in known:
+            raise RefusedError(f"{Flag.MOUNT}: no service mounts {path}{did_you_mean(path, known)}")
+        if fault := fault_of(path, kind):
             raise RefusedError(f"{Flag.MOUNT}: {path} {fault}")
-    kinds = {
-        path: kind
-        for path, kind in {**stored.mounts, **answers.mounts}.items()
-        if path in sources and not _kind_fault(kind, files.below(sources[path]))
-    }
+    given = {**stored.mounts, **answers.mounts}
+    kinds = {path: kind for path, kind in given.items() if path in known and not fault_of(path, kind)}
 
     def is_empty(path: str) -> bool:
         found = files.below(sources[path])
@@ -82,11 +108,17 @@ def settle_mounts(project: Project, answers: Answers, stored: Answers) -> Answer
 
 
 def likely_kind(project: Project, path: str) -> MountKind:
-    """A guess for a mounted folder. It only serves to list the questions that may follow."""
+    """A guess for a mounted folder. It only serves to list the questions that may follow, and for an example."""
     source = absolute(project.files.root, path)
     holds_context = any(is_within(context_of(project, service), source) for service in project.builds)
     has_code = any(map(CODE_FILE.fullmatch, project.files.below(source) or ()))
-    return MountKind.CODE if holds_context or has_code or path == "." else MountKind.DATA
+    uses = mounted_paths(project)[path]
+    is_read_only = all(mount.get("read_only") for _, mount in uses)
+    is_built = any(service in project.builds for service, _ in uses)
+    if holds_context or (has_code and (is_built or not is_read_only)) or path == ".":
+        return MountKind.CODE
+    has_settings = all(map(_SETTINGS_FILE.fullmatch, project.files.below(source) or ()))
+    return MountKind.SETTINGS if is_read_only or has_settings else MountKind.DATA
 
 
 def _kind_fault(kind: MountKind, found: Sequence[str] | None) -> str:
@@ -95,6 +127,8 @@ def _kind_fault(kind: MountKind, found: Sequence[str] | None) -> str:
         return "is a file, and only a folder can become a volume"
     if kind is MountKind.SETTINGS and found == []:
         return "has no files to copy"
+    if kind is MountKind.HOST:
+        return "is a path of the project, which no host has"
     return ""
 
 
@@ -105,7 +139,19 @@ def mount_questions(project: Project, answers: Answers) -> Iterator[Question]:
         if not is_file and path not in answers.mounts and path not in answers.empty_folders:
             places = ", ".join(f"{service} at {mount.get('target')}" for service, mount in uses)
             fact = f"`{path}` is mounted in {places}."
-            yield Question(Flag.MOUNT, f"{fact} {_MEANINGS}", tuple(MountKind), path, short_text=fact)
+            likely = likely_kind(project, path)
+            yield Question(Flag.MOUNT, f"{fact} {_MEANINGS}", _PROJECT_KINDS, path, short_text=fact, likely=likely)
+
+
+def host_path_questions(project: Project, answers: Answers) -> Iterator[Question]:
+    """A question for each new absolute path. It has no likely reply: a media library would become an empty volume."""
+    for path, uses in host_paths(project.document).items():
+        if path not in answers.mounts and path not in answers.present:
+            text = (
+                f"{', '.join(dict(uses))} can write {path}. Is it data (an empty volume, with backups), "
+                "or does it stay a folder of the host (which must exist there, and has no backups)?"
+            )
+            yield Question(Flag.MOUNT, text, _HOST_KINDS, path)
 
 
 def take_mounts(draft: Draft, answers: Answers) -> None:
@@ -123,7 +169,7 @@ def take_mounts(draft: Draft, answers: Answers) -> None:
         elif new:
             draft.section("services", name).setdefault("volumes", []).extend(new)
     for name, service in draft.project.document.section("disabled").items():
-        if any(RELATIVE in mount for mount in service.get("volumes", ())):
+        if name not in draft.project.turned_off and any(RELATIVE in mount for mount in service.get("volumes", ())):
             draft.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
 
 
@@ -167,6 +213,9 @@ def _added_entry(draft: Draft, source: str, target: str) -> str:
 
 def _corrected(draft: Draft, service: str, mount: Section, answers: Answers) -> list[object]:
     """The entries that replace a mount."""
+    if answers.mounts.get(on_host := _host_path(mount)) is MountKind.DATA:
+        entry = _added_entry(draft, f"./{_HOST_VOLUMES}{on_host}", target_of(mount))
+        return [f"{entry}:ro" if mount.get("read_only") else entry]
     if RELATIVE not in mount:
         return [_entry(draft, mount)]
     project = draft.project

@@ -14,12 +14,15 @@ from skep.installation.projects.draft import Draft
 from skep.model.user_text import decode
 from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.env_files import DOTENV_ENTRY
+from skep.specs.compose.password_kinds import PasswordKind, kind_of
 from skep.specs.compose.password_texts import is_for_database, is_for_login, is_password_variable
 from skep.specs.compose.written_passwords import ComposeText, WrittenPassword
 
 _SCHEME = re.compile(r"[\w+:]{1,64}(?=://)|@tcp\(")
 _ADDRESS_SUFFIX = re.compile(r"_*(?:UR[LI]|DSN|CONNECTION_?STRING)$")
 _SERVER_VARIABLE = re.compile(r"(?:POSTGRES|POSTGRESQL|MYSQL|MARIADB|REDIS)_PASSWORD")
+
+_Group = tuple[str, PasswordKind]
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +146,7 @@ class _Chooser:
 
     def choose(self) -> dict[_Use, str]:
         """The variable of each password."""
-        groups: dict[tuple[str, bool], list[_Use]] = {}
+        groups: dict[_Group, list[_Use]] = {}
         for use in self._uses:
             if self._variables.get(use.default_of):
                 self._chosen[use] = use.default_of
@@ -173,10 +176,16 @@ class _Chooser:
     def _kept_for_others(self, use: _Use) -> set[str | None]:
         return {self._recorded.get(other.position) for other in self._uses if other.default_of != use.default_of}
 
-    def _group(self, label: str, value: str) -> tuple[str, bool]:
-        """The key of the passwords that share a variable. A new login must not lock the services out of a database."""
+    def _group(self, label: str, value: str) -> _Group:
+        """The key of the passwords that share a variable.
+
+        A new login must not lock the services out of a database, and no key may be a password.
+        """
+        kind = kind_of(label, value) if " " not in label else PasswordKind.PLAIN
+        if kind in (PasswordKind.KEY, PasswordKind.TOKEN, PasswordKind.OUTSIDE):
+            return value, kind
         is_databases = any(use.value == value and is_for_database(use.label) for use in self._uses)
-        return value, is_databases and is_for_login(label)
+        return value, PasswordKind.LOGIN if is_databases and is_for_login(label) else PasswordKind.PLAIN
 
     def _recorded_name(self, use: _Use) -> str:
         """The variable of this position, or of the only similar one that is gone, as after a service's rename."""
@@ -187,7 +196,7 @@ class _Chooser:
         names = {self._recorded[position] for position in gone if _last_key(position) == _last_key(use.position)}
         return names.pop() if len(names) == 1 else ""
 
-    def _equal_variable(self, key: tuple[str, bool]) -> str:
+    def _equal_variable(self, key: _Group) -> str:
         """A password in `.env` that is the other side of this group."""
         is_login = any(self._group(use.label, use.value) == key and is_for_login(use.label) for use in self._uses)
         for name, value in self._variables.items():

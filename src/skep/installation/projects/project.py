@@ -1,6 +1,5 @@
 """Finds a project's Compose files, and reads them by the rules that its stack will have."""
 
-import errno
 import json
 import posixpath
 import re
@@ -11,7 +10,7 @@ from typing import Any
 from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.questions import Flag, Question
 from skep.model.defaults import Defaults
-from skep.model.errors import InvalidError, RefusedError
+from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import ENV_FILE
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.builds import take_builds
@@ -25,6 +24,7 @@ LONE_SERVICE = "web"
 """The service of a project that has only a Dockerfile."""
 
 _COMPOSE_FILE = re.compile(r"(?:[^.].*[._-])?(?:compose|stack)(?:[._-].*)?\.ya?ml")
+_FOR_DEVELOPERS = re.compile(r"(?<![a-z])(?:dev|development|tests?|debug|e2e|ci)(?![a-z])")
 _ENTRY = "skep add"
 """The name of the file in memory that includes the project's files."""
 
@@ -68,6 +68,7 @@ class Project:
     dotenv: the place of the `.env`, which may be missing.
     texts: the content of each file that was read: Compose files, and those of variables and labels.
     env_files, builds: the `env_file` and `build` of the services. A build's paths begin in the project's folder.
+    turned_off: the services that the answers have disabled. pinned: those whose image they have given a version.
     """
 
     files: ProjectFiles
@@ -77,6 +78,8 @@ class Project:
     texts: Mapping[str, bytes] = field(repr=False)
     env_files: Mapping[str, Sequence[Section]]
     builds: Mapping[str, Mapping[str, Any]] = field(repr=False)
+    turned_off: tuple[str, ...] = ()
+    pinned: tuple[str, ...] = ()
 
     @property
     def services(self) -> Section:
@@ -86,6 +89,14 @@ class Project:
     @property
     def variable_files(self) -> set[str]:
         return {self.dotenv, *(source["path"] for sources in self.env_files.values() for source in sources)}
+
+
+class UnsetError(InvalidError):
+    """The project is invalid, and lacks variables. `unset` is as in `Report`."""
+
+    def __init__(self, faults: list[Fault], unset: Mapping[str, bool]) -> None:
+        super().__init__(faults)
+        self.unset = unset
 
 
 def is_compose_file(name: str) -> bool:
@@ -99,12 +110,18 @@ def override_files(names: Sequence[str]) -> list[str]:
 
 
 def choose_files(names: Sequence[str]) -> tuple[str, ...] | Question:
-    """The only Compose file among a folder's entries, or none for a lone Dockerfile. Raises RefusedError."""
+    """A folder's only Compose file that may be for production, or none for a lone Dockerfile. Raises RefusedError."""
     found = tuple(sorted(set(filter(is_compose_file, names)).difference(override_files(names))))
     if not found and DOCKERFILE not in names:
         raise RefusedError(f"the project has neither a {FILE_NAMES[0]} nor a {DOCKERFILE}: name its file with -c")
-    if len(found) > 1 or not set(found).issubset(FILE_NAMES):
-        return Question(Flag.FILE, "Which Compose file is for production? To merge several, pass -c for each.", found)
+    if len(found) == 1 and _FOR_DEVELOPERS.search(found[0]):
+        text = f"{found[0]} seems to be for developers. Use it, or only the {DOCKERFILE}?"
+        return Question(Flag.FILE, text, (found[0], DOCKERFILE)) if DOCKERFILE in names else found
+    found = tuple(name for name in found if not _FOR_DEVELOPERS.search(name)) or found
+    if len(found) > 1:
+        likely = max(found, key=lambda name: ("prod" in name, name in FILE_NAMES))
+        text = "Which Compose file is for production? To merge several, pass -c for each."
+        return Question(Flag.FILE, text, found, likely=likely)
     return found
 
 
@@ -113,10 +130,16 @@ def escaped(text: str) -> str:
     return text.replace("$", "$$")
 
 
+def dotenv_path(files: ProjectFiles, chosen: Sequence[str]) -> str:
+    """The place of the project's `.env`, which is beside the first Compose file."""
+    return posixpath.join(posixpath.dirname(absolute(files.root, chosen[0])) if chosen else files.root, ENV_FILE)
+
+
 def read_project(files: ProjectFiles, chosen: Sequence[str], stack: str, defaults: Defaults) -> Project:
     """Read and merge the chosen Compose files. Raises InvalidError or RefusedError."""
     paths = [posixpath.normpath(absolute(files.root, name)) for name in chosen]
-    directory = posixpath.dirname(paths[0]) if paths else files.root
+    dotenv = dotenv_path(files, paths)
+    directory = posixpath.dirname(dotenv)
     originals = _by_copy(paths, directory)
     texts = {copy: files.content(path) for copy, path in originals.items()}
     entry = posixpath.join(directory, _ENTRY)
@@ -124,8 +147,6 @@ def read_project(files: ProjectFiles, chosen: Sequence[str], stack: str, default
     def read(path: str) -> bytes:
         if path == entry:
             return _entry_file(list(originals))
-        if not chosen:  # a Dockerfile does not read .env
-            raise FileNotFoundError(errno.ENOENT, "no such file")
         if path not in texts:
             texts[path] = files.read(path)
         return texts[path]
@@ -140,8 +161,8 @@ def read_project(files: ProjectFiles, chosen: Sequence[str], stack: str, default
         report.check()
     except InvalidError as error:
         names = {files.relative(copy): files.relative(path) for copy, path in originals.items()}
-        raise InvalidError([replace(fault, file=names.get(fault.file, fault.file)) for fault in error.faults]) from None
-    dotenv = posixpath.join(directory, ENV_FILE)
+        faults = [replace(fault, file=names.get(fault.file, fault.file)) for fault in error.faults]
+        raise (UnsetError(faults, report.unset) if report.unset else InvalidError(faults)) from None
     if others := sorted(map(files.relative, loader.dotenv_files.intersection(texts) - {dotenv})):
         advice = f"move those of {', '.join(others)} to {files.relative(dotenv)}"
         raise RefusedError(f"the variables of an include cannot be encrypted by themselves: {advice}")
@@ -163,7 +184,7 @@ def _entry_file(included: Sequence[str]) -> bytes:
     if included:
         document["include"] = [{"path": [escaped(posixpath.basename(path)) for path in included]}]
     else:
-        document["services"] = {LONE_SERVICE: {"build": "."}}
+        document["services"] = {LONE_SERVICE: {"build": ".", "env_file": [{"path": ENV_FILE, "required": False}]}}
     return json.dumps(document, ensure_ascii=False).encode()
 
 

@@ -9,7 +9,7 @@ from enum import StrEnum
 from typing import TypeVar
 
 from skep.model.databases import is_within
-from skep.model.errors import did_you_mean
+from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.domains import PORT_MAX
 
 Value = TypeVar("Value")
@@ -26,6 +26,18 @@ CHECK_CHOICES = ("off", "keep")
 
 KEEP = "keep"
 DROP = "drop"
+REPLACE = "replace"
+CLOSED = "closed"
+OPEN = "open"
+USE = "use"
+SKIP = "skip"
+
+ASK = "ask"
+"""The reply that splits a question about several subjects into one for each."""
+
+NO_VALUE = "none"
+SHELL = "shell"
+"""The replies that a variable stays empty, and that it gets the value which it has in the user's shell."""
 
 
 class MountKind(StrEnum):
@@ -34,6 +46,8 @@ class MountKind(StrEnum):
     CODE = "code"
     SETTINGS = "settings"
     DATA = "data"
+    HOST = "host"
+    """An absolute path stays a folder of the host."""
 
 
 class Flag(StrEnum):
@@ -47,6 +61,12 @@ class Flag(StrEnum):
     RELEASE = "--release"
     CHECK = "--healthcheck"
     MIDDLEWARE = "--middleware"
+    SAMPLES = "--samples"
+    PUBLISH = "--publish"
+    RUN = "--run"
+    POSTGRES = "--postgres"
+    DOTENV = "--dotenv"
+    ENV = "--env"
 
     @property
     def key(self) -> str:
@@ -56,20 +76,40 @@ class Flag(StrEnum):
 
 FORMS = {
     Flag.MIDDLEWARE: (r".+=(?:keep|drop)", "NAME=keep or NAME=drop"),
+    Flag.SAMPLES: (
+        r".*=(?:replace|keep)|.+=[\w.-]+:[\w.-]+",
+        "replace, keep, NAME=replace, NAME=keep or NAME=SERVICE:VARIABLE",
+    ),
+    Flag.PUBLISH: (
+        r"=(?:closed|ask)|[\w.-]+:\d+(?:-\d+)?(?:/[a-z]+)?=(?:closed|open|(?:/[\w.~-]+)+)",
+        "closed, SERVICE:PORT=closed, SERVICE:PORT=open or SERVICE:PORT=/PATH",
+    ),
+    Flag.RUN: (r".+=(?:off|keep)", "SERVICE=off or SERVICE=keep"),
+    Flag.POSTGRES: (r".+=(?:9\.[0-6]|[1-9][0-9])", "SERVICE=VERSION, such as db=17"),
+    Flag.DOTENV: (r"=(?:use|skip)", "use or skip"),
 }
-"""The flags that take `SUBJECT=REPLY`, each with the pattern of its values, and that pattern in words."""
+"""The flags that take `SUBJECT=REPLY`, each with the pattern of its values, and that pattern in words.
+
+A reply without a subject is for all subjects that have none.
+"""
+
+_TRIAL_REPLIES = {Flag.DATA: NO_DATA, Flag.PORT: "80", Flag.POSTGRES: "17", Flag.ENV: "1"}
+_PLACEHOLDERS = {Flag.DATA: "PATH", Flag.PORT: "NUMBER", Flag.POSTGRES: "VERSION", Flag.ENV: "VALUE"}
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
     """A decision that is the user's.
 
-    choices: the possible replies. A question for a port has none, and one for data at most a suggested folder.
-    subject: the path of a mount, or the service whose data or health check is meant.
+    choices: the possible replies, with placeholders in capitals. A question for a port has none, and one for data at
+        most a suggested folder.
+    subject: the path, service, port or variable that is meant. Empty if the question is about all, or the project.
     is_optional: without a terminal, a warning takes its place.
     condition: the other answers under which it arises. Empty if it is open in any case.
     code_folders: those of the service whose data is meant.
     short_text: the text for a user who has just read the explanation in a like question. Empty if there is none.
+    likely: the reply for an example of the command. Empty if a wrong one could do harm unnoticed.
+    is_secret: a terminal must not show the reply.
     """
 
     flag: Flag
@@ -80,6 +120,8 @@ class Question:
     condition: str = ""
     code_folders: tuple[str, ...] = ()
     short_text: str = ""
+    likely: str = ""
+    is_secret: bool = False
 
     @property
     def usage(self) -> str:
@@ -88,13 +130,32 @@ class Question:
             case Flag.MOUNT:
                 path = f"./{self.subject}" if self.subject.startswith("-") else self.subject
                 return f"{self.flag} {shlex.quote(path)}={'|'.join(self.choices)}"
-            case flag if flag is Flag.CHECK or flag in FORMS:
+            case Flag.ENV | Flag.PUBLISH if not self.subject:
+                own = "NAME=VALUE" if self.flag is Flag.ENV else f"SERVICE:PORT={OPEN}|/PATH"
+                return f"{self.flag} {self.choices[0]}, after {self.flag} {own} for each that you need"
+            case Flag.ENV:
+                own = f"{self.flag} {self.subject}"
+                return f"{own}=VALUE" + (f", or {own} for your shell's" if SHELL in self.choices else "")
+            case flag if self.subject and (flag is Flag.CHECK or flag in FORMS):
                 return f"{self.flag} {shlex.quote(self.subject)}={'|'.join(self.choices)}"
             case Flag.DATA:
                 folder = shlex.quote(f"{self.subject}:{self.choices[0] if self.choices else 'PATH'}")
                 return f"{self.flag} {folder}, or {self.flag} {self.subject}:{NO_DATA}"
             case _:
                 return f"{self.flag} {'|'.join(map(shlex.quote, self.choices)) or 'NUMBER'}"
+
+    @property
+    def example(self) -> list[str]:
+        """The flag with the likely reply, or else with a placeholder."""
+        reply = self.likely or _PLACEHOLDERS.get(self.flag) or "_OR_".join(self.choices).upper()
+        separator = ":" if self.flag is Flag.DATA else "="
+        subject = f"./{self.subject}" if self.subject.startswith("-") else self.subject
+        return [self.flag, f"{subject}{separator}{reply}" if subject else reply]
+
+    @property
+    def trial_reply(self) -> str:
+        """A reply with which to look for the questions that follow."""
+        return self.likely or _TRIAL_REPLIES.get(self.flag) or self.choices[-1]
 
     @property
     def prompt(self) -> str:
@@ -123,10 +184,15 @@ class Answers:
     release: the service that runs the project's release command, or NO_RELEASE. Only a first `add` takes it.
     checks: by service, whether it keeps its Dockerfile's health check. Only a first `add` takes these.
     replies: for each flag of `FORMS`, the replies by their subjects.
+    variables: the values for variables that the project lacks. Only the stack's `.env` gets them.
+    skipped_variables, other_variables: those that stay empty, and NO_VALUE or ASK for all others.
+    shell: the variables of the user's shell.
     routes: the container's port of each service with a domain. An update takes them from the user's file.
     is_interactive: a user is there to answer the optional questions too.
     own_mounts: by service, the targets of the mounts that the user has written into an existing stack.
     own_builds: the services whose `build` the user has changed there.
+    own_ports: the services whose `ports` the user has replaced there.
+    present: the ports and the host's paths that an existing stack has, as the subjects of questions.
 
     No flag sets the following. They are inferred once, and then stored, because each clone has other untracked files.
 
@@ -146,10 +212,16 @@ class Answers:
     release: str = ""
     checks: Mapping[str, bool] = field(default_factory=dict)
     replies: Mapping[Flag, Mapping[str, str]] = field(default_factory=dict, repr=False)
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    skipped_variables: tuple[str, ...] = ()
+    other_variables: str = ""
+    shell: Mapping[str, str] = field(default_factory=dict, repr=False)
     routes: Mapping[str, int] = field(default_factory=dict)
     is_interactive: bool = False
     own_mounts: Mapping[str, Collection[str]] = field(default_factory=dict)
     own_builds: Collection[str] = ()
+    own_ports: Collection[str] = ()
+    present: Collection[str] = ()
     empty_folders: tuple[str, ...] = ()
     dotenv_mounts: tuple[str, ...] = ()
     volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
@@ -168,7 +240,7 @@ class Answers:
         return replace(self, replies={flag: {**stored.of(flag), **self.of(flag)} for flag in FORMS})
 
     def encode(self) -> dict[str, object]:
-        """The decisions that an update needs, as JSON values. The route is in the user's own file."""
+        """The decisions that an update needs, as JSON values. The route and the kept samples are in the user's file."""
         values = {
             "files": list(self.files),
             "mounts": {path: kind.value for path, kind in sorted(self.mounts.items())},
@@ -177,7 +249,7 @@ class Answers:
             "dotenv_mounts": sorted(self.dotenv_mounts),
             "volumes": {service: dict(sorted(added.items())) for service, added in sorted(self.volumes.items())},
             "behind_proxy": sorted(self.behind_proxy),
-            **{flag.key: dict(sorted(self.of(flag).items())) for flag in FORMS},
+            **{flag.key: dict(sorted(self.of(flag).items())) for flag in FORMS if flag is not Flag.SAMPLES},
         }
         return {key: value for key, value in values.items() if value}
 
@@ -204,11 +276,28 @@ class Answers:
             if not (reply.isascii() and reply.isdecimal() and 1 <= int(reply) <= PORT_MAX):
                 raise ValueError(f"a port is a number between 1 and {PORT_MAX}")
             return replace(self, port=int(reply))
-        if reply not in question.choices:
+        if question.flag is Flag.ENV and question.subject:
+            return self._with_variable(question, reply)
+        is_free = any(choice.isupper() for choice in question.choices) and reply not in (CLOSED, OPEN, KEEP, REPLACE)
+        if question.flag in FORMS and is_free:
+            if reply in question.choices or not has_form(question.flag, question.subject, reply):
+                raise ValueError(f"{reply} is none of the choices. A word in capitals stands for a value of your own")
+        elif reply not in question.choices:
             raise ValueError(f"{reply} is none of the choices{did_you_mean(reply, question.choices)}")
         return self._with_choice(question, reply)
 
+    def _with_variable(self, question: Question, reply: str) -> "Answers":
+        name = question.subject
+        if reply == NO_VALUE:
+            if NO_VALUE not in question.choices:
+                raise ValueError(f"{name} needs a value")
+            return replace(self, skipped_variables=(*self.skipped_variables, name))
+        value = self.shell[name] if reply == SHELL and SHELL in question.choices else reply
+        return replace(self, variables={**self.variables, name: value})
+
     def _with_choice(self, question: Question, reply: str) -> "Answers":
+        if question.flag is Flag.ENV:
+            return replace(self, other_variables=reply)
         if question.flag in FORMS:
             return self.with_replies(question.flag, {question.subject: reply})
         if question.flag is Flag.RELEASE:
@@ -246,6 +335,12 @@ def container_folder(written: str) -> str:
 def has_form(flag: Flag, subject: str, reply: str) -> bool:
     """Whether a flag of `FORMS` takes this reply."""
     return bool(re.fullmatch(FORMS[flag][0], f"{subject}={reply}", re.DOTALL))
+
+
+def require_subjects(flag: Flag, replies: Iterable[str], known: Collection[str], noun: str) -> None:
+    """Raise RefusedError if a reply is about something that the project does not have."""
+    for subject in (subject for subject in replies if subject and subject not in known):
+        raise RefusedError(f"{flag}: the project has no {noun} {subject}{did_you_mean(subject, known)}")
 
 
 def _stored_replies(flag: Flag, value: object) -> dict[str, str]:

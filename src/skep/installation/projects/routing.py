@@ -31,8 +31,15 @@ _SCHEME_LABEL = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.serve
 _STICKY_LABEL = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.sticky(?:\.cookie)?(\..+)?", re.IGNORECASE)
 _LOCAL_URL = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0):(\d+)")
 _TCP_PORT = re.compile(r"(\d{1,5})(?:/tcp)?")
-_NOT_HTTP = {22, 25, 53, 443, 465, 587, 3306, 5432, 6379, 8443, 9229, 9443}
-"""Well-known ports of other protocols, and of Node's debugger."""
+MAIL_PORTS = frozenset({25, 465, 587})
+NOT_HTTP = MAIL_PORTS.union(
+    (21, 22, 53, 389, 443, 636, 1935, 2222, 3478, 8443, 9443),
+    (110, 143, 993, 995, 1025, 1110, 2525),  # mail, and its catchers
+    (1433, 3306, 5432, 6379, 6432, 11211, 27017),  # databases
+    (1883, 4222, 5672, 6222, 8883, 9092),  # queues
+    (2345, 5005, 9003, 9229),  # debuggers
+)
+"""Well-known ports of other protocols."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +49,7 @@ class Listener:
     ports: those that the Compose files name. image_ports: those of its Dockerfile or its `PORT`, which a worker shares.
     is_auxiliary: it is a database, a tool or a proxy.
     ends_https: it publishes both 80 and 443, like a project's own Caddy. It is likely to redirect HTTP to HTTPS.
+    has_web_port: it publishes one of them.
     """
 
     service: str
@@ -50,6 +58,7 @@ class Listener:
     is_built: bool = False
     is_auxiliary: bool = False
     ends_https: bool = False
+    has_web_port: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +75,9 @@ def choose_route(listeners: Sequence[Listener], answers: Answers) -> Route | Que
     name = answers.service or _only_service(listeners)
     if not name:
         hints = (f" {one.service} {LOOP_RISK}." for one in listeners if one.ends_https)
-        return Question(Flag.SERVICE, f"Which service answers at {answers.domain}?{''.join(hints)}", tuple(by_name))
+        text = f"Which service answers at {answers.domain}?{''.join(hints)}"
+        likely = max(listeners, key=lambda one: (not one.is_auxiliary, one.has_web_port, bool(one.ports), one.is_built))
+        return Question(Flag.SERVICE, text, tuple(by_name), likely=likely.service)
     if name not in by_name:
         raise RefusedError(f"{Flag.SERVICE}: the project has no service {name}{did_you_mean(name, by_name)}")
     if answers.port:
@@ -91,6 +102,8 @@ def port_questions(listeners: Sequence[Listener], question: Question, answers: A
 
 def _only_service(listeners: Sequence[Listener]) -> str:
     """The only candidate, or "". A published image never wins over the project's own code."""
+    if len(listeners) == 1:
+        return listeners[0].service
     candidates = [one for one in listeners if not one.is_auxiliary]
     listening = [one for one in candidates if one.ports] or candidates
     if len(listening) != 1 or listening[0].ends_https:
@@ -117,7 +130,8 @@ def find_listeners(project: Project) -> list[Listener]:
                 _http_ports(labelled or named),
                 _http_ports(stage.ports or [variables.get("PORT") or ""]),
                 is_built=name in project.builds,
-                is_auxiliary=_is_auxiliary(service.get("image", "")),
+                is_auxiliary=_is_auxiliary(service.get("image") or name),
+                has_web_port=any(port["published"] in PROXY_PORTS for port in service.get("ports", ())),
                 ends_https={*PROXY_PORTS} <= {port["published"] for port in service.get("ports", ())},
             )
         )
@@ -152,7 +166,7 @@ def _is_auxiliary(image: str) -> bool:
 
 def _http_ports(written: Iterable[str]) -> tuple[int, ...]:
     numbers = {int(match[1]) for match in map(_TCP_PORT.fullmatch, written) if match}
-    return tuple(sorted(numbers - _NOT_HTTP))
+    return tuple(sorted(numbers - NOT_HTTP))
 
 
 def _exposed(project: Project) -> Iterator[tuple[str, str]]:

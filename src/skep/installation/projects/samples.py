@@ -1,78 +1,209 @@
-"""Finds the passwords that a project has published, and marks them in the stack's encrypted files of variables.
+"""Asks whether a new stack keeps the passwords that its project has published, and generates the others.
 
-A mark has the digest of the value. So the stack's first plan names only the samples that nobody has changed.
+A new password must reach both the server that checks it and all its clients. If the project shows only one side, the
+user is asked about that password.
 """
 
-import posixpath
+import base64
+import hmac
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
-from pathlib import Path
+import secrets
+import shlex
+from collections.abc import Iterator, Sequence
 
-from skep.installation.checkout import git_output
-from skep.installation.projects.project import Project
-from skep.model.errors import InvalidError
-from skep.model.folder import ENV_FILE
+from skep.installation.projects.containers import runs_server
+from skep.installation.projects.draft import Draft
+from skep.installation.projects.held_samples import Held, Sample, find_samples, replace_samples
+from skep.installation.projects.published import committed_text
+from skep.installation.projects.questions import KEEP, REPLACE, Answers, Flag, Question, require_subjects
+from skep.installation.projects.supplied import supply_password
+from skep.installation.projects.variables import is_stand_in
+from skep.model.errors import RefusedError, did_you_mean
+from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
-from skep.specs.compose.encrypted_values import sample_mark
-from skep.specs.compose.env_files import DOTENV_ENTRY, parse_dotenv
-from skep.specs.compose.password_texts import passwords_in, passwords_of
-from skep.specs.compose.report import Report
+from skep.planner.explain.object_problems import listing
+from skep.specs.compose.host import absolute
+from skep.specs.compose.password_kinds import PasswordKind, is_well_known
+from skep.specs.compose.sample_values import KEEP_SAMPLES
+from skep.specs.compose.shapes import EXTENSION
 
-_ENV_NAME = re.compile(r"(?:^|[._-])env(?:$|[._-])", re.IGNORECASE)
-_SAMPLE_NAME = re.compile(r"example|sample|template|dist|default", re.IGNORECASE)
-
-
-def published_passwords(project: Project) -> set[str]:
-    """The passwords in the committed env files of a project, and in its samples such as `.env.example`."""
-    read = project.variable_files.intersection(project.texts)
-    if not read:
-        return set()
-    texts = [committed_text(path) for path in read]
-    for folder in {project.files.root, *map(posixpath.dirname, read)}:
-        texts += _other_env_texts(project, folder)
-    entries = (entry for text in texts for entry in variables_in(text).items())
-    return {password for name, value in entries for password in passwords_of(name, value)}
+_PASSWORD_DIGITS = 32
+_KEY_DIGITS = 64
+_CIPHER_LENGTHS = (16, 32)
+"""An application may use a key of such a length as it is, for AES."""
+_KEY_BYTES = 32
+_BASE64_KEY = re.compile(r"[\w+/-]{43}=")
+_BASE64_PREFIX = "base64:"
+_ALL_CLASSES = "Aa1-"
+"""Satisfies a server that demands capitals, digits and signs. It needs no escape in a URL or a shell."""
 
 
-def variables_in(text: str) -> dict[str, str]:
-    """The variables of a text in Compose's format, without those of faulty lines."""
-    found: dict[str, str] = {}
-    with suppress(InvalidError):
-        list(parse_dotenv(text.replace("\r\n", "\n"), ENV_FILE, {}, found, Report(as_compose=True)))
-    return found
+def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:
+    """The question about all samples, and one for each that cannot be replaced unasked. Raises RefusedError."""
+    samples = find_samples(draft)
+    replies = answers.of(Flag.SAMPLES)
+    require_subjects(Flag.SAMPLES, replies, [name for sample in samples for name in sample.names], "sample password")
+    undecided = [sample for sample in samples if _matters(sample) and not _own_reply(sample, answers)]
+    if undecided and "" not in replies:
+        names = listing([sample.names[0] for sample in undecided])
+        text = (
+            f"The project has published samples or no values for {names}. Replace them by random values, "
+            "or keep them because existing data needs them?"
+        )
+        yield Question(Flag.SAMPLES, text, (REPLACE, KEEP), likely=REPLACE)
+    for sample in undecided if replies.get("") == REPLACE else ():
+        if text := _doubt(draft, sample, samples):
+            is_servers = _is_only_servers(draft, sample)
+            choices = ("SERVICE:VARIABLE", KEEP, REPLACE) if is_servers else (REPLACE, KEEP)
+            yield Question(Flag.SAMPLES, text, choices, sample.names[0])
 
 
-def written_variables(text: str) -> dict[str, str]:
-    """The variables of a `.env` whose passwords stand in their own lines. The others follow another variable."""
-    lines = {entry["name"]: entry for entry in DOTENV_ENTRY.finditer(text)}
-    derived = {
-        name
-        for name, line in lines.items()
-        if "$" in (value := line["double"] or line["unquoted"] or "") and not passwords_in(name, value)
-    }
-    return {name: value for name, value in variables_in(text).items() if name not in derived}
+def _matters(sample: Sample) -> bool:
+    return bool(sample.services) and sample.purpose is not PasswordKind.OUTSIDE
 
 
-def sample_marks(variables: Mapping[str, str], published: set[str]) -> str:
-    """The comment lines for the variables that have a published password."""
-    samples = (name for name, value in variables.items() if passwords_of(name, value) & published)
-    return "".join(sample_mark(name, variables[name]) for name in samples)
+def _own_reply(sample: Sample, answers: Answers) -> str:
+    replies = answers.of(Flag.SAMPLES)
+    return next((replies[name] for name in sample.names if name in replies), "")
 
 
-def committed_text(path: str) -> str:
-    """A file's text in the project's last commit. Empty if git does not have it."""
-    folder, name = posixpath.split(path)
-    return git_output(Path(folder), "cat-file", "blob", f"HEAD:./{name}") or ""
+def _is_only_servers(draft: Draft, sample: Sample) -> bool:
+    is_databases = sample.purpose is PasswordKind.DATABASE
+    return is_databases and all(runs_server(draft.project, name) for name in sample.services)
 
 
-def _other_env_texts(project: Project, folder: str) -> Iterator[str]:
-    """The env files of a folder that no service reads. A sample counts even in a download without git."""
-    for path in map(str, Path(folder).glob("*[eE][nN][vV]*")):
-        name = posixpath.basename(path)
-        if path in project.variable_files or not _ENV_NAME.search(name):
+def _doubt(draft: Draft, sample: Sample, samples: Sequence[Sample]) -> str:
+    """The question about a sample whose other side the project does not show, or ""."""
+    project = draft.project
+    name = sample.names[0]
+    holders = listing(sorted(sample.services))
+    if sample.kinds == {PasswordKind.TOKEN} and not is_well_known(sample.value):
+        return f"Is {name} the application's own (replace), or does an account elsewhere need this value (keep)?"
+    if sample.purpose is not PasswordKind.DATABASE:
+        return ""
+    servers = {service for service in project.services if runs_server(project, service)}
+    if sample.services <= servers:
+        # A server's further passwords, such as that of root, are its own.
+        related = (other for other in samples if other.purpose is sample.purpose and other.services & sample.services)
+        if not _has_unknown_client(draft, sample, servers) or any(other.services - servers for other in related):
+            return ""
+        return (
+            f"Only {holders} gets {name}, so a new value would lock the application out. Which variable gives it the "
+            "password? `keep` leaves the sample, and `replace` says that no other service needs it."
+        )
+    programs = {project.services[service].get("image") for service in sample.services}
+    if sample.services & servers or len(programs) > 1:
+        return ""
+    return (
+        f"{holders} gets {name}, but no database of the project does. Replace it, or does its server need this value?"
+    )
+
+
+def _has_unknown_client(draft: Draft, sample: Sample, servers: set[str]) -> bool:
+    """Whether an application may log in with this sample, although none is seen to get a password of its server."""
+    environments = {name: service.section("environment") for name, service in draft.project.services.items()}
+    own = [environments[server] for server in sample.services]
+    if any(variables.get("POSTGRES_HOST_AUTH_METHOD") == "trust" for variables in own):
+        return False
+    of_users = {value for variables in own for name, value in variables.items() if name.endswith("_PASSWORD") and value}
+    others = of_users - {sample.value}
+    values = [value for name in environments.keys() - servers for value in environments[name].values() if value]
+    return bool(environments.keys() - servers) and not any(other in value for other in others for value in values)
+
+
+def take_samples(draft: Draft, answers: Answers) -> None:
+    """Replace the samples of a new stack, and list the kept ones in the user's file. Raises RefusedError."""
+    for sample in find_samples(draft):
+        if ":" in (reply := _own_reply(sample, answers)):
+            service, _, variable = reply.partition(":")
+            if service not in (services := draft.project.services):
+                hint = did_you_mean(service, services)
+                raise RefusedError(f"{Flag.SAMPLES}: the project has no service {service}{hint}")
+            supply_password(draft, service, variable, sample)
+    samples = find_samples(draft)
+    values: dict[Held, str] = {}
+    kept: list[Held] = []
+    for sample in samples:
+        reply = _own_reply(sample, answers)
+        if (reply or answers.of(Flag.SAMPLES).get("")) == KEEP:
+            _require_value(sample)
+            kept += sample.places if _matters(sample) else ()
+        elif reply or ("" in answers.of(Flag.SAMPLES) and _can_generate(sample, samples)):
+            values |= dict.fromkeys(sample.places, new_value(sample))
+            _note_replaced(draft, sample)
+        elif _matters(sample):
+            draft.warnings.append(_signed_warning(sample))
+    replace_samples(draft, values)
+    if names := sorted({held.name for held in kept if not held.span}):
+        draft.own_section(EXTENSION)[KEEP_SAMPLES] = names
+    draft.warnings += _file_warnings(draft, samples, {held.secret for held in (*values, *kept)})
+
+
+def _require_value(sample: Sample) -> None:
+    if is_stand_in(sample.value):
+        name = sample.names[0]
+        raise RefusedError(f"{name} has no value to keep: pass {Flag.ENV} {name}=VALUE, or {Flag.ENV} {name}")
+
+
+def _can_generate(sample: Sample, samples: Sequence[Sample]) -> bool:
+    """Whether a random value serves as well. A key stays if it has signed a token, which would become invalid."""
+    if sample.purpose is PasswordKind.OUTSIDE or PasswordKind.DERIVED in sample.kinds:
+        return False
+    is_foreign = sample.kinds == {PasswordKind.TOKEN} and not is_well_known(sample.value)
+    return not is_foreign and not any(_has_signed(sample.value, other.value) for other in samples)
+
+
+def _has_signed(key: str, token: str) -> bool:
+    """Whether a token is a JWT with this key's signature."""
+    message, _, signature = token.rpartition(".")
+    digests = (hmac.digest(key.encode(), message.encode(), name) for name in ("sha256", "sha384", "sha512"))
+    return any(base64.urlsafe_b64encode(digest).decode().rstrip("=") == signature for digest in digests)
+
+
+def _signed_warning(sample: Sample) -> str:
+    is_derived = PasswordKind.DERIVED in sample.kinds
+    cause = "is a hash or a signed token" if is_derived else "has signed a token of the project"
+    return f"{sample.names[0]} {cause}, so skep cannot replace it. Make your own, as the project's guide says"
+
+
+def new_value(sample: Sample) -> str:
+    """A random value in the form that the sample shows."""
+    old = sample.value
+    if sample.purpose is not PasswordKind.KEY:
+        has_classes = all(re.search(kind, old) for kind in ("[A-Z]", "[a-z]", "[^A-Za-z]")) and not is_stand_in(old)
+        start = _ALL_CLASSES if has_classes else ""
+        return start + secrets.token_hex(_PASSWORD_DIGITS)[: _PASSWORD_DIGITS - len(start)]
+    if old.startswith(_BASE64_PREFIX):
+        return _BASE64_PREFIX + _base64_key()
+    if _BASE64_KEY.fullmatch(old):
+        return _base64_key()
+    has_length = len(old) in _CIPHER_LENGTHS and not is_stand_in(old)
+    return secrets.token_hex((len(old) if has_length else _KEY_DIGITS) // 2)
+
+
+def _base64_key() -> str:
+    """A key that both alphabets of base64 spell alike."""
+    while not (key := base64.b64encode(secrets.token_bytes(_KEY_BYTES)).decode())[:-1].isalnum():
+        continue
+    return key
+
+
+def _note_replaced(draft: Draft, sample: Sample) -> None:
+    if not sample.services:
+        return
+    draft.replaced += (name for name in sample.names if name not in draft.replaced)
+    for held in sample.places if sample.purpose is PasswordKind.LOGIN else ():
+        command = shlex.join(["skep", "secret", "get", held.secret])
+        draft.logins.setdefault(held.name, command if held.span else f"{command} | grep {shlex.quote(held.name + '=')}")
+
+
+def _file_warnings(draft: Draft, samples: Sequence[Sample], settled: set[str]) -> Iterator[str]:
+    """Name the whole files that the project has published, and that no answer has covered, such as a private key."""
+    named = {held.secret for sample in samples for held in sample.places}
+    for secret in sorted(draft.secrets.keys() - draft.readers.keys() - settled):
+        if secret.endswith(ENV_SECRET) or not (text := decode(draft.secrets[secret], "replace")).strip():
             continue
-        try:
-            yield decode(project.files.read(path), "replace") if _SAMPLE_NAME.search(name) else committed_text(path)
-        except OSError:
-            continue
+        file = draft.origins[secret]
+        if secret in named or committed_text(absolute(draft.project.files.root, file)) == text:
+            command = f"skep secret set {secret} --replace --raw < FILE"
+            yield f"everybody with the project's git knows {file}. For your own, run `{command}`"

@@ -4,11 +4,10 @@ import posixpath
 
 from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.project import escaped
-from skep.installation.projects.samples import committed_text, variables_in
-from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
+from skep.model.folder import ENV_FILE, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose.objects import DATA_KIB_LIMIT
-from skep.specs.compose.password_texts import passwords_in_settings, passwords_of
+from skep.specs.compose.password_texts import passwords_in_settings
 from skep.specs.compose.paths import SCRIPT_MODE
 from skep.specs.compose.shapes import Section
 
@@ -34,7 +33,7 @@ def secret_mounts(draft: Draft, service: str, path: str, content: bytes, target:
     """Give a service a file as a secret, and return its entries for `volumes`. Only `secrets` has a script's mode."""
     if path == draft.project.dotenv:
         return [_mount(f"./{ENV_FILE}", target)]
-    file = encrypt_file(draft, path, content)
+    file = draft.encrypt(path, content)
     if not content.startswith(b"#!"):
         return [_mount(file, target)]
     key = posixpath.basename(file).removesuffix(SUFFIX)
@@ -46,7 +45,7 @@ def secret_mounts(draft: Draft, service: str, path: str, content: bytes, target:
 def replace_config(draft: Draft, key: str, definition: Section, content: bytes) -> None:
     """Give the services that have a config a secret at the same path instead."""
     document = draft.project.document
-    file = encrypt_file(draft, definition["file"], content)
+    file = draft.encrypt(definition["file"], content)
     secret = posixpath.basename(file).removesuffix(SUFFIX)
     kept = {name: as_written(definition, name) for name in definition if name in ("labels", "template_driver")}
     draft.section("secrets")[secret] = {**kept, "file": file}
@@ -58,28 +57,6 @@ def replace_config(draft: Draft, key: str, definition: Section, content: bytes) 
             _add_secret(draft, name, {**_written(reference), "source": secret, "target": target})
             others = [_written(one) for one in references if one["source"] not in draft.section("configs")]
             draft.section("services", name)["configs"] = Override([*others])
-
-
-def encrypt_file(draft: Draft, path: str, content: bytes) -> str:
-    """Add the secret for a whole file, and return its path. A first `add` warns if the project has published it."""
-    file = draft.encrypt(path, content)
-    if draft.previous.exists:
-        return file
-    command = f"skep secret set {posixpath.basename(file).removesuffix(SUFFIX)} --replace --raw < FILE"
-    name = draft.project.files.relative(path)
-    if shared := _variables_with(draft, _passwords(content)):
-        draft.warnings.append(
-            f"{name} has the same password as {', '.join(shared)}. To change it there, run `{command}`"
-        )
-    elif content.strip() and committed_text(path) == decode(content, "replace"):
-        draft.warnings.append(f"everybody with the project's git knows {name}. For your own, run `{command}`")
-    return file
-
-
-def _variables_with(draft: Draft, passwords: set[str]) -> list[str]:
-    """The variables of the stack's `.env` that have one of these passwords."""
-    variables = variables_in(decode(draft.secrets.get(draft.name + ENV_SECRET, b"")))
-    return [name for name, value in variables.items() if passwords_of(name, value) & passwords]
 
 
 def _mount(source: str, target: str) -> object:

@@ -4,15 +4,14 @@ A clone lacks the files that git does not track, and the stack's variables are n
 """
 
 import errno
-import posixpath
 from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.existing import Existing
 from skep.installation.projects.kept_secrets import SecretChanges, as_dotenv, words_in
-from skep.installation.projects.project import ProjectFiles, choose_files, is_compose_file
-from skep.installation.projects.questions import Answers
+from skep.installation.projects.project import ProjectFiles, choose_files, dotenv_path, is_compose_file
+from skep.installation.projects.questions import USE, Answers, Flag
 from skep.model.databases import is_within
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE
@@ -38,14 +37,17 @@ class StandIns:
         }
         self._names = self._visible_names(answers)
         chosen = self._compose_files(answers)
-        self._dotenv_path = posixpath.join(posixpath.dirname(chosen[0]) if chosen else local.root, ENV_FILE)
+        self._dotenv_path = dotenv_path(local, chosen)
         new_words = words_in(map(local.content, chosen))
-        self.changes = SecretChanges(existing.name, self._old_words(new_words), new_words)
+        supplied = (text.encode() for variables in existing.record.supplied.values() for text in variables.values())
+        references = {*existing.record.passwords.values(), *words_in(supplied)}
+        self.changes = SecretChanges(existing.name, self._old_words(new_words), new_words, references)
         if hidden := sorted(set(local.names).difference(self._names)):
             self.changes.warnings.append(
                 f"the stack still uses only the {DOCKERFILE}. For {', '.join(hidden)}, pass -c"
             )
-        self._dotenv = self._merged_dotenv() if chosen else None
+        is_used = bool(chosen) or answers.over(existing.answers).of(Flag.DOTENV).get("") == USE
+        self._dotenv = self._merged_dotenv(is_used=is_used)
 
     def files(self) -> ProjectFiles:
         return replace(self._local, names=self._names, read=self._read, below=self._below)
@@ -53,7 +55,7 @@ class StandIns:
     def _visible_names(self, answers: Answers) -> Sequence[str]:
         """A Compose file that a lone Dockerfile gains is often one for development. Only the user can choose it."""
         names = self._local.names
-        is_lone = self._existing.is_lone and not answers.files and DOCKERFILE in names
+        is_lone = self._existing.is_lone and answers.files in ((), (DOCKERFILE,)) and DOCKERFILE in names
         return [name for name in names if not is_compose_file(name)] if is_lone else names
 
     def _old_words(self, new_words: set[str]) -> set[str]:
@@ -69,6 +71,8 @@ class StandIns:
 
         Raises RefusedError if a file is gone, unless it had a standard name, and another such file has replaced it.
         """
+        if answers.files == (DOCKERFILE,):
+            return []
         stored = self._existing.answers.files
         gone = [name for name in stored if not self._is_file(absolute(self._local.root, name))]
         is_renamed = len(stored) == 1 and stored[0] in FILE_NAMES and any(map(is_compose_file, self._names))
@@ -80,10 +84,10 @@ class StandIns:
     def _is_file(self, path: str) -> bool:
         return self._local.below(path) is None
 
-    def _merged_dotenv(self) -> bytes | None:
+    def _merged_dotenv(self, *, is_used: bool) -> bytes | None:
         kept = self._existing.dotenv
         path = self._dotenv_path
-        if not self._is_file(path):
+        if not (is_used and self._is_file(path)):
             return kept.value if kept else None
         merged = self.changes.merged_dotenv(kept, self._local, path)
         return merged if merged or kept or not self._local.is_ignored(path) else None

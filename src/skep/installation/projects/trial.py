@@ -1,6 +1,7 @@
 """Reads a draft as an install will, and checks that its services get the project's values."""
 
 import errno
+import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
@@ -21,10 +22,24 @@ Changes = Mapping[str, bytes | None]
 def read_draft(draft: Draft, defaults: Defaults) -> Stack:
     """The stack that the draft's files give by themselves. Raises InvalidError."""
     nothing = FolderFiles(_missing, _missing, lambda _: None, lambda _: "", defaults)
-    stack = read_changed(nothing, draft.name, draft.files(), draft.secrets)
-    if changed := list(_changed_values(draft, stack)):
+    try:
+        return read_changed(nothing, draft.name, draft.files(), draft.secrets)
+    except InvalidError as error:
+        raise InvalidError([_in_project(draft, fault) for fault in error.faults]) from None
+
+
+def _in_project(draft: Draft, fault: Fault) -> Fault:
+    """The fault with the project's own file, since none of a refused draft is written."""
+    if origin := draft.copied_from.get(fault.file.removeprefix(f"{STACKS}/{draft.name}/")):
+        return replace(fault, file=draft.project.files.relative(posixpath.join(draft.directory, origin.original)))
+    secret = fault.file.removeprefix(f"{SECRETS}/").removesuffix(SUFFIX)
+    return replace(fault, file=draft.origins.get(secret, ""), line=0)
+
+
+def check_draft(draft: Draft, defaults: Defaults) -> None:
+    """Raise InvalidError unless the draft is a valid stack whose services get the project's values."""
+    if changed := list(_changed_values(draft, read_draft(draft, defaults))):
         raise InvalidError(changed)
-    return stack
 
 
 def read_changed(folder: FolderFiles, name: str, files: Changes, secrets: Mapping[str, bytes]) -> Stack:
@@ -50,7 +65,7 @@ def _changed_values(draft: Draft, stack: Stack) -> Iterator[Fault]:
     for name, service in draft.project.services.items():
         before = service.section("environment")
         after = stack.project.section("services", name, "environment")
-        for variable, value in before.items():
+        for variable, value in before.without(*draft.supplied.get(name, ())).items():
             if after.get(variable) != value and kept.isdisjoint(re.findall(r"\$\{(\w+)", after.at(variable).template)):
                 advice = "write its value without a reference to another file's variable"
                 yield before.at(variable).fault(f"{name} would get another {variable} than in the project: {advice}")

@@ -14,17 +14,22 @@ from skep.installation.projects.differences import stack_warnings
 from skep.installation.projects.draft import STACK_FILE, Draft
 from skep.installation.projects.edited_copies import keep_edited_copies
 from skep.installation.projects.existing import Existing
+from skep.installation.projects.mounts import host_paths
 from skep.installation.projects.moved_values import with_moved_values
 from skep.installation.projects.own_file import StackText, leftover_warnings, with_generated
+from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import ProjectFiles
-from skep.installation.projects.questions import Answers, Question
+from skep.installation.projects.published import variables_in
+from skep.installation.projects.questions import Answers, Flag, Question
 from skep.installation.projects.stand_ins import StandIns
-from skep.installation.projects.trial import Changes, read_changed, read_draft
+from skep.installation.projects.trial import Changes, check_draft, read_changed
 from skep.model.databases import is_within
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
+from skep.model.user_text import decode
 from skep.specs.compose.reader import Stack
 from skep.specs.compose.shapes import EXTENSION
+from skep.specs.compose.yaml_tree import OVERRIDE, RESET
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +60,7 @@ class Update:
 def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Update | list[Question]:
     """The update, or the questions to answer first. Raises InvalidError or RefusedError."""
     destination = existing.destination
+    _refuse_new_values(answers, existing)
     answers = _with_own_settings(_without_route(answers, existing), existing)
     stand_ins = StandIns(local, existing, answers)
     try:
@@ -65,7 +71,7 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
     if isinstance(decisions, list):
         return decisions
     draft = make_draft(decisions, destination, existing.previous)
-    read_draft(draft, destination.defaults)
+    check_draft(draft, destination.defaults)
     _keep_record(draft, existing)
     keep_edited_copies(draft, existing, local)
     old_secrets = _secret_values(existing)
@@ -92,6 +98,15 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
     )
 
 
+def _refuse_new_values(answers: Answers, existing: Existing) -> None:
+    """Raise RefusedError for a flag that asks for another value of one of the stack's variables."""
+    if answers.of(Flag.SAMPLES):
+        raise RefusedError(f"an update changes no password, since data may need it: leave out {Flag.SAMPLES}")
+    values = variables_in(decode(existing.dotenv.value, "replace")) if existing.dotenv else {}
+    for name in (name for name, value in answers.variables.items() if (values.get(name) or value) != value):
+        raise RefusedError(f"an update changes no variable: run `skep env set {existing.name} {name}`")
+
+
 def _without_route(answers: Answers, existing: Existing) -> Answers:
     """Accept the route of the first `add`. Raises RefusedError for another one, since it is in the user's file."""
     for name, service in existing.stack.project.section("services").items():
@@ -114,8 +129,15 @@ def _with_own_settings(answers: Answers, existing: Existing) -> Answers:
         answers,
         routes={name: own["port"] for name, own in settings.items() if own.get("domain")},
         own_mounts=_own_mounts(existing),
+        own_ports=[name for name in existing.own.names("services") if _replaces_ports(existing.own, name)],
+        present=[*present_ports(existing.stack.project), *host_paths(existing.stack.project)],
         own_builds=[build.service for build in existing.stack.builds if build.place.file == existing.own_file],
     )
+
+
+def _replaces_ports(own: StackText, service: str) -> bool:
+    node = own.node("services", service, "ports")
+    return node is not None and node.tag in (OVERRIDE, RESET)
 
 
 def _own_mounts(existing: Existing) -> dict[str, list[str]]:

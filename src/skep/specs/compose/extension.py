@@ -8,6 +8,7 @@ from skep.model.stack import LeftField, Overlap, ServiceOptions
 from skep.specs.compose import backups, domains, dumps, release_jobs, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
+from skep.specs.compose.sample_values import KEEP_SAMPLES
 from skep.specs.compose.shapes import EXTENSION, Section, choice, either, list_of, record, scalar, text
 from skep.specs.compose.swarm_defaults import OWN_START_PERIOD
 
@@ -34,6 +35,7 @@ ON_FILE = {
             "backup": backups.STACK_BACKUP,
             "compose": scalar(scalars.boolean),
             "unsaved": _UNSAVED,
+            KEEP_SAMPLES: list_of(text),
         }
     )
 }

@@ -159,7 +159,7 @@ def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
 
 def _options_in_mark(options: ServiceOptions) -> ServiceOptions:
     rollback: OnRollback = "keep" if options.rollback == "keep" else ""
-    return replace(options, own_start_period=False, rollback=rollback)
+    return replace(options, own_start_period=False, rollback=rollback, samples=(), kept_samples=())
 
 
 def _env_secret(files: FolderFiles, path: str) -> str | None:

@@ -6,6 +6,7 @@ The rules are narrower than those of `hidden_values.py`, because a false match c
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 _NAME = re.compile(
     r"(?:PASSWORD|PASSWD|PASSPHRASE|(?<!BY)(?<!PROXY_)(?<!CGI_)PASS|[_.]PWD?|SECRET|TOKEN|SALT|PEPPER|ERLANG_COOKIE"
@@ -17,7 +18,7 @@ _NAME = re.compile(
 
 _NO_PASSWORD = re.compile(
     r"|true|false|yes|no|on|off|none|null|enabled?|disabled?|-?\d{1,2}"
-    r"|(?:file:/*|[.~]{1,2})?/[\w.-]+/[\w./-]+|[\w./-]+\.(?:pem|key|crt|json|txt)|.*\{\{ ?\..*",
+    r"|(?:file:/*|[.~]{1,2})?/[\w.-]+/[\w./-]+|[\w./%-]+\.(?:pem|key|crt|json|txt)|.*\{\{ ?\..*",
     re.IGNORECASE,
 )
 """Switches, counts, paths, and Swarm's placeholders."""
@@ -34,7 +35,7 @@ _COUNT = re.compile(r"(?:TOKENS|KEYS)=\d+$", re.IGNORECASE)
 
 _ARGUMENT = r"""(?:"([^"\n]++)"|'([^'\n]++)'|([^\s"'`;&|<>()\\-][^\s"'`;&|<>()\\]*+))"""
 _OPTION = r"--(?:requirepass|masterauth|(?!no-|skip-|ask-)(?:[a-z.-]{1,40}[.-])?(?:password|pass|secret|token))"
-_URL_LOGIN = re.compile(r"""://[^/@\s:"']*+:([^/\s"'?]+)@""")
+_URL_LOGIN = re.compile(r"""://(?>\$\{[^{}]{0,200}+\}|[^/@\s:"'])*+:([^/\s"'?]+)@""")
 _MYSQL_ADDRESS = re.compile(r"""(?:^|[\s="'])[\w.\x01-]{1,64}+:([^\s@]{1,256}+)@(?:tcp|unix)\(""")
 _INSIDE = (
     _URL_LOGIN,
@@ -48,6 +49,7 @@ _INSIDE = (
 
 _REFERENCE = re.compile(r"\$\$|\$\{(?>[^{}]|\{(?>[^{}]|\{[^{}]*+\})*+\})*+\}|\$[A-Za-z_]\w*+")
 _DEFAULT = re.compile(r"\$\$|\$\{(?P<name>\w++):?-(?P<default>(?>[^${}]|\$\$)++)\}")
+_NESTED_DEFAULT = re.compile(r"\$\{\w++:?-(.*\$\{.*)\}")
 _FILLER = "\1"
 """Stands for each character of a reference, whose colons and spaces would mislead the patterns."""
 
@@ -88,7 +90,7 @@ def passwords_of(name: str, value: str) -> set[str]:
 
 def passwords_in(name: str, template: str, start: int = 0) -> list[Password]:
     """The passwords in a value as it is written, from `start` on. `name` is the value's variable, or empty."""
-    view = _REFERENCE.sub(lambda match: match[0] if match[0] == "$$" else _FILLER * len(match[0]), template)
+    view = _without_references(template)
     is_whole = is_password_variable(name, template[start:])
     regions = [(start, len(template))] if is_whole else list(_regions(view, start))
     found = [_password(template, begin, end) for begin, end in regions if _FILLER not in view[begin:end]]
@@ -100,7 +102,17 @@ def passwords_in(name: str, template: str, start: int = 0) -> list[Password]:
             found.append(Password(default.replace("$$", "$"), match.span("default"), match["name"], match.span()))
         else:
             found += (_password(template, offset + begin, offset + end) for begin, end in _regions(default, 0))
+    for reference in _REFERENCE.finditer(template, start):
+        if nested := _NESTED_DEFAULT.fullmatch(reference[0]):
+            inner = _without_references(nested[1])
+            offset = reference.start() + nested.start(1)
+            spans = ((begin, end) for begin, end in _regions(inner, 0) if _FILLER not in inner[begin:end])
+            found += (_password(template, offset + begin, offset + end) for begin, end in spans)
     return sorted(found, key=lambda password: password.span)
+
+
+def _without_references(template: str) -> str:
+    return _REFERENCE.sub(lambda match: match[0] if match[0] == "$$" else _FILLER * len(match[0]), template)
 
 
 def _password(template: str, start: int, end: int) -> Password:
@@ -144,16 +156,39 @@ _PLACEHOLDER = re.compile(r"\$[{(A-Z_]|^\$[a-z_]+$|\{\{|^\{.*\}$|^%|^<|^env[.:]|
 _OTHER_KEY = re.compile(r"(?<!secret)(?<!api)(?<!access)(?<!private)(?<!encryption)(?<!app)keys?$", re.IGNORECASE)
 
 
+class SettingsPassword(NamedTuple):
+    """A password in a file of settings. `name` is that of its setting, or empty. `context` is its value or line."""
+
+    name: str
+    context: str
+    span: tuple[int, int]
+
+
 def passwords_in_settings(text: str) -> set[str]:
     """The passwords in a file of settings. Comments, and references to variables or files, do not count."""
-    active = _COMMENT_LINE.sub("", text)
-    values = [match[1] for pattern in _STATEMENTS for match in pattern.finditer(active)]
+    return {text[slice(*password.span)] for password in settings_passwords(text)}
+
+
+def settings_passwords(text: str) -> list[SettingsPassword]:
+    """The places of `passwords_in_settings`, in their order. None overlaps another."""
+    active = _COMMENT_LINE.sub(lambda match: " " * len(match[0]), text)
+    found = []
     for match in _SETTING.finditer(active):
-        value = match["quoted"] or match["bare"] or ""
+        group = "quoted" if match["quoted"] else "bare"
+        value = match[group] or ""
         is_route = match["name"] == "pass" and "/" in value  # as in NGINX Unit
         if is_password_variable(match["name"], value) and not (is_route or _is_other_key(match["name"])):
-            values.append(value)
-    return {value for value in values if not _PLACEHOLDER.search(value) and not _NO_PASSWORD.fullmatch(value)}
+            found.append(SettingsPassword(match["name"], value, match.span(group)))
+    for match in (match for pattern in _STATEMENTS for match in pattern.finditer(active)):
+        start = max(active.rfind("\n", max(match.start() - 200, 0), match.start()) + 1, match.start() - 200)
+        found.append(SettingsPassword("", active[start : match.end()], match.span(1)))
+    passwords: list[SettingsPassword] = []
+    for one in sorted(found, key=lambda one: one.span[0]):
+        value = active[slice(*one.span)]
+        is_apart = not passwords or passwords[-1].span[1] <= one.span[0]
+        if is_apart and not _PLACEHOLDER.search(value) and not _NO_PASSWORD.fullmatch(value):
+            passwords.append(one)
+    return passwords
 
 
 def _is_other_key(name: str) -> bool:

@@ -25,7 +25,7 @@ from skep.specs.compose.paths import ImpliedVolume, replace_paths
 from skep.specs.compose.release_jobs import add_release_jobs
 from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
-from skep.specs.compose.sample_values import warn_of_sample_values
+from skep.specs.compose.sample_values import warn_of_sample_values, with_samples
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.swarm_defaults import add_swarm_defaults
@@ -175,7 +175,7 @@ def read_stack(
     sample_warnings = warn_of_sample_values(project, report) if report.is_installed else ()
     return Stack(
         namespace.stack,
-        contents,
+        with_samples(contents, project, report) if report.is_installed else contents,
         report.warnings(),
         project,
         frozenset(report.swarm_only),

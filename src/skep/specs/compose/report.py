@@ -79,6 +79,7 @@ class Report:
     notes: the warnings that ask for no action, which commands print as notes. A folder's plan repeats them only
         if it sets ports, since the others are for the first deploy.
     encrypted: the values that no message may quote.
+    unset: the variables that the files use and that have no value, each with whether an empty one would not do.
     """
 
     def __init__(
@@ -98,6 +99,7 @@ class Report:
         self.defaults = defaults
         self.occasional: dict[Fault, str] = {}
         self.encrypted = EncryptedValues()
+        self.unset: dict[str, bool] = {}
         self._other_reading: Report | None = None
         self._errors: dict[Fault, None] = {}
         self._warnings: dict[Fault, None] = {}

@@ -3,14 +3,25 @@
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from urllib.parse import unquote
 
 from skep.model.errors import Fault
 from skep.model.folder import ENV_FILE, ENV_SECRET, STACKS, SUFFIX
-from skep.specs.compose.password_texts import is_for_database, is_for_login, passwords_in, passwords_of
+from skep.model.stack import StackContents, StackService
+from skep.specs.compose.password_kinds import PasswordKind, is_well_known, kind_of
+from skep.specs.compose.password_texts import (
+    is_for_database,
+    is_for_login,
+    is_password_variable,
+    passwords_in,
+    passwords_of,
+)
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Section
+
+KEEP_SAMPLES = "keep_samples"
+"""The key of a file's `x-skep` that lists the variables whose published passwords may go online."""
 
 _STACK = re.compile(rf"(?:^|/){STACKS}/([^/]+)/")
 _SERVER_PASSWORD = re.compile(r"(?:POSTGRES|POSTGRESQL|MYSQL|MARIADB|MONGO_INITDB|MONGODB)_(?:ROOT_)?PASSWORD")
@@ -45,6 +56,51 @@ def find_sample_values(project: Section) -> SampleValues:
     return SampleValues(passwords, addresses)
 
 
+def with_samples(contents: StackContents, project: Section, report: Report) -> StackContents:
+    """Note the published passwords of each service: the marked ones, and placeholders that a plain file has.
+
+    The password of an account elsewhere opens nothing here, and does not count.
+    """
+    services = project.section("services")
+    found: dict[str, set[str]] = {name: set() for name in services}
+    for _, variable, value in _marked(project, report):
+        if kind_of(variable, value) is not PasswordKind.OUTSIDE:
+            users = [name for name in services if passwords_of(variable, value) & _passwords_at(services[name])]
+            for name in users or services:
+                found[name].add(variable)
+    encrypted = {password for name, value in report.encrypted.values for password in passwords_of(name, value)}
+    for name, service in services.items():
+        environment = service.section("environment")
+        for variable, value in environment.items():
+            is_inner = value and kind_of(variable, value) is not PasswordKind.OUTSIDE
+            place = environment.at(variable)
+            if is_inner and not place.file.endswith(SUFFIX):
+                written = {one.text for one in passwords_in(variable, place.template)}
+                if any(map(is_well_known, passwords_of(variable, value) - (encrypted - written))):
+                    found[name].update(_written_passwords(variable, value, place) or [variable])
+
+    def noted(service: StackService) -> StackService:
+        samples = tuple(sorted(found.get(service.name, ())))
+        kept = tuple(name for name in samples if name in _kept(project))
+        return replace(service, options=replace(service.options, samples=samples, kept_samples=kept))
+
+    return replace(contents, services=tuple(map(noted, contents.services)))
+
+
+def _kept(project: Section) -> Sequence[str]:
+    return project.section(EXTENSION).get(KEEP_SAMPLES) or ()
+
+
+def _marked(project: Section, report: Report) -> list[tuple[str, str, str]]:
+    secret_files = (posixpath.basename(secret.get("file", "")) for secret in project.section("secrets").values())
+    return report.encrypted.samples(is_env_mounted=ENV_FILE in secret_files)
+
+
+def _passwords_at(service: Section) -> set[str]:
+    values = [*service.section("environment").items(), ("", " ".join(service.get("command", ())))]
+    return {password for name, value in values if value for password in passwords_of(name, value)}
+
+
 def warn_of_sample_values(project: Section, report: Report) -> tuple[Fault, ...]:
     """Name the variables with sample values, for the stack's first deploy. Returns the warnings about passwords."""
     found = find_sample_values(project)
@@ -52,7 +108,8 @@ def warn_of_sample_values(project: Section, report: Report) -> tuple[Fault, ...]
         first = next(iter(found.local_addresses.values()))
         advice = f"check whether the domain must replace localhost in {', '.join(found.local_addresses)}"
         report.warn_occasionally(Place(first.file, first.line), advice, "")
-    warnings = [*_written_warnings(found.passwords, project), *_marked_warnings(project, report)]
+    written = {name: place for name, place in found.passwords.items() if name not in _kept(project)}
+    warnings = [*_written_warnings(written, project), *_marked_warnings(project, report)]
     for place, message in warnings:
         report.warn_occasionally(place, message, "")
     return tuple(report.encrypted.removed_from(place.fault(message)) for place, message in warnings)
@@ -64,17 +121,33 @@ def _written_warnings(passwords: Mapping[str, Place], project: Section) -> Itera
         return
     first = next(iter(passwords.values()))
     place = Place(first.file, first.line)
-    advice = f"everybody with the Compose file can read {', '.join(passwords)}. {_choice(project, passwords)}"
-    if literals := [f"`${{{name}}}`" for name, at in passwords.items() if f"${{{name}" not in at.template]:
-        advice += f". Then write {', '.join(literals)} in place of the old value{'s' if literals[1:] else ''}"
+    variables = dict.fromkeys(_variable_for(name, project) for name in passwords)
+    advice = f"everybody with the Compose file can read {', '.join(passwords)}. {_choice(project, variables)}"
+    templates = "".join(at.template for at in passwords.values())
+    if literals := [f"`${{{name}}}`" for name in variables if f"${{{name}" not in templates]:
+        advice += f". Then write {', '.join(literals)} in place of the old password{'s' if literals[1:] else ''}"
     yield place, advice
     yield from ((place, note) for note in _one_sided_notes(passwords, project))
 
 
+def _variable_for(name: str, project: Section) -> str:
+    """The variable that should take over a written password. Both sides of a database's get one, and no URL is one."""
+    written = [
+        (one, value) for one, value, place in _variables(project) if _written_passwords(one, value, place) == [one]
+    ]
+    value = dict(written).get(name)
+    if value is None:
+        return name
+    if kind_of(name, value) is PasswordKind.DATABASE:
+        whole = (one for one, text in written if is_password_variable(one, text) and text in passwords_of(name, value))
+        if sides := [one for one in whole if is_for_database(one)]:
+            return max(sides, key=lambda one: bool(_SERVER_PASSWORD.fullmatch(one)))
+    return name if is_password_variable(name, value) else f"{name}_PASSWORD"
+
+
 def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, str]]:
     """The warnings for each encrypted file that still has passwords which the project has published."""
-    secret_files = (posixpath.basename(secret.get("file", "")) for secret in project.section("secrets").values())
-    samples = report.encrypted.samples(is_env_mounted=ENV_FILE in secret_files)
+    samples = [sample for sample in _marked(project, report) if sample[1] not in _kept(project)]
     used = {entry for entry in report.encrypted.defined if entry[1:] in report.encrypted.used}
     for file in dict.fromkeys(file for file, _, _ in samples):
         names = [name for source, name, _ in samples if source == file]
@@ -82,6 +155,10 @@ def _marked_warnings(project: Section, report: Report) -> Iterator[tuple[Place, 
         secret = posixpath.basename(file).removesuffix(SUFFIX)
         flag = "" if secret.endswith(ENV_SECRET) else f" --file {secret}"
         advice = f"everybody with the project's files knows {', '.join(names)}. {_choice(project, names, flag)}"
+        if urls := [
+            name for source, name, value in samples if source == file and not is_password_variable(name, value)
+        ]:
+            advice += f". For {', '.join(urls)}, type the whole value, with the new password in it"
         notes = [*_one_sided_notes(names, project), *_equality_notes(file, [*samples, *others])]
         yield from ((Place(file), message) for message in (advice, *notes))
 

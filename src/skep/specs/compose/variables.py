@@ -20,6 +20,8 @@ _BRACES = re.compile(r"\$\$|\$\{|\}")
 _COMPOSE_BRACES = re.compile(r"\{.|\}", re.DOTALL)
 _SHELL_KEYS = re.compile(r"\.(command|entrypoint|healthcheck\.test|content|dockerfile_inline|dump|load|verify)($|\[)")
 """The keys in which a variable may be meant for the container."""
+_NEVER_EMPTY = re.compile(r"(^|\.)volumes[.\[]|\.image$")
+"""The keys in which an empty variable would move data, or name no image."""
 _INVALID = "invalid variable reference; write $$ for a literal $"
 
 
@@ -176,17 +178,20 @@ class Variables:
             return ""
         if operator.endswith("?") and not is_set:
             reason = f": {shortened(argument, QUOTED_MAX)}" if argument else ""
+            self.report.unset[name] = True
             self.report.error(place, f"required variable {name} is {'not set' if value is None else 'empty'}{reason}")
             return None
         return value or ""
 
     def _report_unset(self, name: str, place: Place, *, is_delimited: bool) -> None:
         """Report the first use of an unset variable. Unless it `is_delimited`, it may be part of a password or hash."""
+        is_variable = is_delimited and bool(place.path)
+        is_named = is_variable or name.isupper()
+        if is_named:
+            self.report.unset[name] = self.report.unset.get(name) or bool(_NEVER_EMPTY.search(place.path))
         if name in self._reported_unset or place.file in self.report.encrypted.files:
             return
         self._reported_unset.add(name)
-        is_variable = is_delimited and bool(place.path)
-        is_named = is_variable or name.isupper()
         subject = f"variable {name}" if is_named else "a variable in this value"
         advice = self._way_to_set(name, place) if is_named else "set it"
         if not is_variable:

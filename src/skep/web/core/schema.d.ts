@@ -150,7 +150,7 @@ export interface ChartsView {
   charts: Array<Chart>;
 }
 
-export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "traffic" | "proxies" | "domains" | "ipv6" | "ports" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "memory" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
+export type Check = "quorum" | "nodes" | "versions" | "subnet" | "overlap" | "traffic" | "proxies" | "domains" | "ipv6" | "ports" | "passwords" | "certificates" | "disk" | "inodes" | "clock" | "logs" | "ipvs" | "memory" | "volumes" | "mounts" | "forwarding" | "exposure" | "names" | "overlay";
 
 export interface CheckBody {
   files: Array<FileBody>;

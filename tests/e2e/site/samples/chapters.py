@@ -60,11 +60,12 @@ def projects(site: SampleSite, reader: Reader) -> None:
         laptop.write(f"../{project}/app.py", code)
         commit(laptop.folder.parent / project)
 
-    reader.take("skep add shop ../shop", answers=[("settings", "code"), ("hold data", "/app/media")])
+    reader.take(
+        "skep add shop ../shop", answers=[("settings", "code"), ("hold data", "/app/media"), ("samples", "replace")]
+    )
     reader.take("cat stacks/shop/compose.yaml")
     reader.take("skep add wiki")
     reader.take("grep POSTGRES_PASSWORD")
-    reader.take("openssl rand")
     laptop.write("../shop/compose.yaml", compose.replace("    volumes: [.:/app]\n    depends_on: [db]\n", _CACHE))
     commit(laptop.folder.parent / "shop", "Add a cache")
     reader.take("skep add shop --update")

@@ -78,7 +78,8 @@ class SampleSite:
         for volume, host in DATA_HOSTS.items():
             laptop.skep("volume", "pin", volume, host)
         for stack, services in YAML().load(PROJECTS / "settings.yaml").items():
-            laptop.skep("add", stack, f"../{stack}", "--domain", f"{stack}.example.test", "--data", "none")
+            answers = ("--domain", f"{stack}.example.test", "--data", "none", "--samples", "replace")
+            laptop.skep("add", stack, f"../{stack}", *answers)
             for service, settings in services.items():
                 self.edit(stack, service, **settings)
         laptop.skep("env", "set", "shop", "POSTGRES_PASSWORD", text=f"{SECRET_PREFIX}database")

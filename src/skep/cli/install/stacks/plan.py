@@ -79,6 +79,7 @@ class StacksPlan:
     due: the stacks that a comparison has found to need a deploy.
     stacks, notes: the parts that make up the `lines`. commits: those of the deployed builds, by workload.
     samples: the warnings about the published passwords of new stacks. They are no part of `lines`, but end the plan.
+    new: the names of the stacks that are known to get their first deploy.
     """
 
     lines: Sequence[str]
@@ -90,6 +91,7 @@ class StacksPlan:
     notes: Sequence[str] = ()
     commits: Mapping[str, str] = field(default_factory=dict)
     samples: Sequence[str] = field(default_factory=list)
+    new: frozenset[str] = frozenset()
 
     @property
     def blocked(self) -> list[str]:
@@ -165,6 +167,7 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         notes=notes,
         commits=found.commits,
         samples=_sample_lines((stack for stack in stacks if stack.spec.name not in found.generations), options),
+        new=frozenset() if options.adopt else due.difference(found.generations),
     )
 
 
@@ -311,7 +314,8 @@ def _uncompared(stacks: Sequence[FolderStack], options: StackOptions, cause: str
         lines.append("Running services of these stacks are adopted. Those that differ from the files restart.")
     obstacles = (plain(cause) or "No server responds.",) if stacks and not is_new else ()
     samples = _sample_lines(stacks, options)
-    return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles, notes=lines, samples=samples)
+    new = frozenset(by_name if is_new and not (options.is_rebuild or options.adopt) else ())
+    return StacksPlan(lines, bool(stacks), is_settled=False, obstacles=obstacles, notes=lines, samples=samples, new=new)
 
 
 def _sample_lines(stacks: Iterable[FolderStack], options: StackOptions) -> list[str]:

@@ -1,0 +1,147 @@
+"""Gives a service a password that its Compose file does not pass to it, so that the stack can have its own.
+
+For example, the image has a `.env` with a published key. A variable of the container outranks such a file.
+"""
+
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import chain, count
+
+from skep.installation.projects.containers import Container, find_containers
+from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
+from skep.installation.projects.held_samples import Sample
+from skep.installation.projects.images import context_of, dockerfile_of, text_of
+from skep.installation.projects.kept_secrets import env_text
+from skep.installation.projects.project import Project, escaped
+from skep.installation.projects.published import is_env_name, is_sample_name, variables_in
+from skep.installation.projects.questions import KEEP, Answers, Flag
+from skep.installation.projects.variables import is_needed_key, stand_in
+from skep.model.database_images import USUAL_PORTS, server_in
+from skep.model.databases import is_within
+from skep.model.errors import RefusedError
+from skep.model.folder import ENV_FILE, ENV_SECRET
+from skep.model.user_text import decode
+from skep.specs.compose.encrypted_values import sample_mark
+from skep.specs.compose.password_kinds import PasswordKind, kind_of
+from skep.specs.compose.password_texts import passwords_of
+
+_ADDRESS = re.compile(r"UR[LI]$|DSN$", re.IGNORECASE)
+_LIVE_NAMES = (ENV_FILE, ".env.prod", ".env.production")
+"""The files that frameworks read by themselves. A later one outranks an earlier one."""
+_SETTINGS_CODE = re.compile(
+    r"(?:^|/)(?:settings|config|app|main|server|auth|env)(?:/[^/]+)?\.(?:py|[cm]?[jt]s|rb|php)$"
+)
+_FALLBACK = re.compile(
+    r"""(?:(?:environ\.get|getenv|\benv(?:\.str)?|\bconfig|ENV\.fetch)\(\s*["']|process\.env\.)(?P<name>[A-Z_]++)"""
+    r"""["']?(?:,\s*(?:default=)?|\)?\s*(?:or|\|\||\?\?)\s*)["'](?P<value>[^"'\n]++)["']"""
+)
+"""A variable with a default in the code, as in `os.environ.get("SECRET_KEY") or "dev"`."""
+_URL_PARTS = {
+    "postgres": ("postgresql", "postgres", ("POSTGRES",), ("USER", "DB")),
+    "mariadb": ("mysql", "root", ("MARIADB", "MYSQL"), ("USER", "DATABASE")),
+    "mysql": ("mysql", "root", ("MYSQL",), ("USER", "DATABASE")),
+}
+"""By server: the scheme, the default user, and the beginnings and ends of the variables for user and database."""
+
+
+def supply_hidden_samples(draft: Draft, answers: Answers) -> None:
+    """Pass each service the samples that only its image has, and a stand-in for each key that is empty."""
+    for name, container in find_containers(draft.project, answers).items():
+        written = container.service.section("environment")
+        declared = {name: value for name, value in container.stage.environment.items() if "$" not in value}
+        built_in = _fallback_keys(draft.project, container) | declared
+        for variable, value in (built_in | _in_image(draft.project, container)).items():
+            is_own = built_in.get(variable) == value
+            is_sample = any(is_own or password in draft.published for password in passwords_of(variable, value))
+            is_inner = kind_of(variable, value) is not PasswordKind.OUTSIDE
+            if is_sample and is_inner and (is_own or "$" not in value) and written.get(variable) is None:
+                draft.supplied.setdefault(name, {})[variable] = _reference(draft, name, variable, value)
+        for variable, value in written.items() if answers.of(Flag.SAMPLES).get("") != KEEP else ():
+            if value == "" and is_needed_key(variable) and variable not in answers.variables:
+                draft.supplied.setdefault(name, {})[variable] = _reference(draft, name, variable, stand_in(variable))
+
+
+def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
+    """The keys with which a built program signs if their variables are unset, unless its `.env` sets them."""
+    files = project.files.search(context_of(project, container.builder)) if container.builder else ()
+    texts = (text_of(project, file) for file in files if _SETTINGS_CODE.search(project.files.relative(file)))
+    found = (match for text in texts for match in _FALLBACK.finditer(text))
+    own = variables_in(decode(project.texts.get(project.dotenv, b""), "replace"))
+    return {
+        match["name"]: match["value"] for match in found if is_needed_key(match["name"]) and match["name"] not in own
+    }
+
+
+def _in_image(project: Project, container: Container) -> dict[str, str]:
+    """The variables of a built image: those of the env files that it copies, and those of its Dockerfile."""
+    if not container.builder:
+        return {}
+    context = context_of(project, container.builder)
+    dockerfile = text_of(project, dockerfile_of(project, container.builder))
+    names = [posixpath.relpath(path, context) for path in project.files.search(context)]
+    samples = [name for name in names if is_env_name(name) and is_sample_name(name) and name in dockerfile]
+    ignored = text_of(project, f"{context}/.dockerignore").split()
+    found: dict[str, str] = {}
+    for name in (*samples, *(name for name in _LIVE_NAMES if name in names)):
+        is_copied = any(source == "." or is_within(name, source.rstrip("*")) for source in container.stage.inputs)
+        if is_copied and {name, f"/{name}", f"**/{name}", ".env*", "**/.env*"}.isdisjoint(ignored):
+            found |= variables_in(text_of(project, f"{context}/{name}"))
+    return found | dict(container.stage.environment)
+
+
+def supply_password(draft: Draft, service: str, variable: str, sample: Sample) -> None:
+    """Pass a database's password to all that run a service's program. A variable such as `DB_URL` gets a whole URL."""
+    reference = _reference(draft, service, sample.names[0], sample.value)
+    text = _url(draft.project, sample, reference) if _ADDRESS.search(variable) else reference
+    containers = find_containers(draft.project, Answers())
+    for name in (name for name, other in containers.items() if other.program == containers[service].program):
+        draft.supplied.setdefault(name, {})[variable] = text
+
+
+def _url(project: Project, sample: Sample, password: str) -> str:
+    container = find_containers(project, Answers())[min(sample.services)]
+    server = server_in(container.image)
+    if server not in _URL_PARTS:
+        raise RefusedError(f"{Flag.SAMPLES}: skep knows no URL for {container.name}. Name a variable for the password")
+    scheme, default_user, starts, (user_end, database_end) = _URL_PARTS[server]
+
+    def setting(end: str) -> str:
+        return next(filter(None, (container.variables.get(f"{start}_{end}") for start in starts)), "")
+
+    user = setting(user_end) if setting("PASSWORD") == sample.value else ""
+    address = f"{container.name}:{USUAL_PORTS[server]}/{setting(database_end) or user or default_user}"
+    return f"{scheme}://{escaped(user or default_user)}:{password}@{escaped(address)}"
+
+
+def _reference(draft: Draft, service: str, name: str, value: str) -> str:
+    """The reference to a variable of the stack's `.env` with this sample. A missing one is added."""
+    secret = draft.name + ENV_SECRET
+    content = draft.secrets.get(secret, b"")
+    present = variables_in(decode(content))
+    used = {word for text in draft.project.texts.values() for word in re.findall(r"\w+", decode(text, "replace"))}
+    free = (one for one in _names(service, name) if present.get(one) == value or one not in {*present, *used})
+    variable = next(free)
+    if variable not in present:
+        text = env_text(secret, content)
+        added = env_text(secret, b"").changed({variable: value}) + sample_mark(variable, value)
+        draft.secrets[secret] = text.joined([*(line.text for line in text.lines), added]).encode()
+        draft.origins.setdefault(secret, PASSWORDS_ORIGIN)
+    return f"${{{variable}:?}}"
+
+
+def _names(service: str, name: str) -> Iterator[str]:
+    """Names for a variable. All end alike, because the end shows that a variable has a password."""
+    prefixes = chain(["", f"{service}_"], (f"{service}_{number}_" for number in count(2)))
+    return (re.sub(r"^(?=\d)|\W", "_", (prefix + name).upper(), flags=re.ASCII) for prefix in prefixes)
+
+
+def take_supplied(draft: Draft) -> None:
+    """Write and record the supplied variables, unless the project has come to set them itself."""
+    for name, variables in draft.supplied.items():
+        for variable, text in variables.items() if name in draft.project.services else ():
+            environment = draft.project.services.section(name, "environment")
+            if not (draft.previous.exists and environment.get(variable) and environment.at(variable).template):
+                draft.section("services", name, "environment")[variable] = text
+    draft.record = replace(draft.record, supplied=draft.supplied)

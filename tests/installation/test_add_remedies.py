@@ -1,0 +1,203 @@
+"""`skep add` asks about ports, variables, absolute paths and needless services, and an update remembers the answers."""
+
+import re
+import shlex
+from pathlib import Path
+
+import pytest
+
+from skep.installation.stack_files import first_install_faults, read_stacks
+from skep.model.open_ports import open_ports
+from tests.cli.shell import run_skep
+from tests.engines.git import commit
+from tests.installation.projects import DOCKERFILE, DOMAIN, Site, compose
+from tests.installation.test_add_samples import assert_quiet_update, variables
+
+WEB = "web: {build: ., expose: [80]}"
+TOOLS = f"{WEB}, adminer: {{image: adminer, ports: ['8080:8080']}}, mail: {{image: mailpit, ports: ['25:25']}}"
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    return Site(tmp_path, monkeypatch, keeps_samples=False)
+
+
+def ports(site):
+    return sorted(port.number for service in site.stack().contents.services for port in open_ports(service.body))
+
+
+def test_one_refusal_has_all_questions_and_a_command_that_works(site):
+    web = "web: {build: ., ports: ['80:80', '9229:9229'], volumes: [.:/app], environment: [A=$A, SECRET_KEY=zq7]}"
+    proxy = "proxy: {image: traefik, ports: ['80:80', '443:443']}"
+    refusal = site.refused(compose(f"{web}, {proxy}"), *DOMAIN)
+    command = re.findall("`(skep add .*)`", refusal)[-1]
+    assert command.endswith("--env none --run proxy=off --mount .=code --publish web:9229=closed --samples replace")
+    assert all(f"\n  {flag} " in refusal for flag in ("--env", "--run", "--mount", "--publish", "--samples"))
+    assert run_skep(*shlex.split(command)[1:]).code == 0
+    assert_quiet_update(site)
+
+
+def test_all_further_ports_are_one_question(site):
+    site.type("closed")
+    assert "adminer:8080, mail:25" in site.added(compose(TOOLS), *DOMAIN)
+    assert ports(site) == []
+
+
+def test_each_port_is_closed_open_or_a_path(site):
+    site.type("ask", "/PATH", "/db", "/mail", "open")
+    asked = site.added(compose(TOOLS), *DOMAIN)
+    assert asked.count("none of the choices") == 2
+    assert ports(site) == [25]
+    assert site.service("mail")["ports"][0]["mode"] == "host"
+    assert site.service("adminer")["x-skep"] == {"domain": ("shop.example.org/db",), "port": 8080}
+    assert_quiet_update(site)
+
+
+@pytest.mark.parametrize(
+    ("written", "subject", "expected"),
+    [
+        ("'9000-9002:9000-9002/udp'", "web:9000-9002/udp", [9000, 9001, 9002]),
+        ("'192.0.2.1:81:81'", "web:81", [81]),
+        ("'6432:6432'", "web:6432", [6432]),
+        ("{target: 81, published: 82, mode: ingress}", "web:81", [82]),
+    ],
+)
+def test_an_open_port_passes_the_first_deploy(site, written, subject, expected):
+    files = compose(f"web: {{image: a, ports: [{written}]}}")
+    assert f"--publish {subject}=closed|open\n" in site.refused(files)
+    site.added(files, "--publish", f"{subject}=open")
+    assert ports(site) == expected
+    assert not first_install_faults(read_stacks(site.secrets.folder, site.secrets), adopt=False)
+
+
+def test_an_update_asks_only_about_a_new_port(site):
+    site.added(compose(TOOLS), *DOMAIN, "--publish", "closed")
+    changed = compose(TOOLS.replace("'25:25'", "'25:25', '8025:8025'"))
+    assert re.findall(r"  --publish (\S+)=", site.refused(changed, "--update")) == ["mail:8025"]
+    site.added(changed, "--update", "--publish", "mail:8025=open")
+    assert ports(site) == [8025]
+
+
+def test_an_update_keeps_and_names_a_port_without_an_answer(site):
+    site.added(compose("web: {image: a, ports: ['81:81']}"), "--publish", "web:81=open")
+    generated = Path("stacks/shop/generated.yaml")
+    generated.write_text(generated.read_text().replace("    publish:\n      web:81: open\n", ""))
+    [command] = re.findall("To close one, run `skep (.*)`", site.added({}, "--update"))
+    assert ports(site) == [81]
+    assert run_skep(*shlex.split(command)).code == 0
+    assert ports(site) == []
+
+
+@pytest.mark.parametrize(
+    ("flags", "error"),
+    [
+        (("--publish", "mail:26=open"), "no port mail:26"),
+        (("--publish", "mail:25=/mail"), "can have no path"),
+        (("--publish", "open"), "--publish takes"),
+        (("--run", "nobody=off"), "no service nobody"),
+        (("--postgres", "web=17"), "no unversioned postgres web"),
+        (("--env", "a-secret-word"), "--env takes"),
+        (("--publish", "closed", "--samples", "A_KEY=keep"), "no sample password A_KEY"),
+    ],
+)
+def test_an_answer_that_suits_nothing_is_refused(site, flags, error):
+    assert error in site.refused(compose(TOOLS), *DOMAIN, *flags)
+
+
+def test_the_shell_gives_a_variable_only_when_asked(site, monkeypatch):
+    monkeypatch.setenv("TAG", "7")
+    monkeypatch.setenv("UID", "501")
+    files = compose("web: {image: 'app:${TAG}', environment: [ID=$UID, 'MODE=${MODE:-a}']}")
+    files["README.md"] = "export MODE=b"
+    refusal = site.refused(files, "--env", "OTHER=zq7")
+    assert "--env TAG for your shell's" in refusal
+    assert "lacks UID, MODE" in refusal
+    assert "zq7" not in refusal
+    site.type("shell", "ask", "none", "b")
+    site.added(files)
+    assert (site.service()["image"], variables(site)) == ("app:7", {"ID": "", "MODE": "b"})
+    assert "changes no variable" in site.refused({}, "--update", "--env", "TAG=8")
+
+
+@pytest.mark.parametrize(("target", "image"), [("/data", "postgres:17-alpine"), ("", "postgres:18-alpine")])
+def test_postgres_gets_the_version_that_fits_its_mount(site, target, image):
+    files = compose(f"db: {{image: 'postgres:alpine', volumes: ['db:/var/lib/postgresql{target}']}}", "volumes: {db: }")
+    assert "--postgres db=VERSION" in site.refused(files, "--samples", "keep")
+    site.added(files)
+    assert site.service("db")["image"] == image
+    assert_quiet_update(site)
+
+
+@pytest.mark.parametrize(("kind", "expected"), [("data", "volume"), ("host", "bind")])
+def test_an_absolute_path_is_data_or_stays(site, kind, expected):
+    files = compose("web: {image: a, volumes: [/srv/a:/a, '/media:/b:ro', /var/run/docker.sock:/c]}")
+    assert re.findall(r"  --mount (\S+)", site.refused(files)) == ["/srv/a=data|host"]
+    site.added(files, "--mount", f"/srv/a={kind}")
+    assert {mount["target"]: mount["type"] for mount in site.service()["volumes"]} == {
+        "/a": expected,
+        "/b": "bind",
+        "/c": "bind",
+    }
+    assert_quiet_update(site)
+
+
+@pytest.mark.parametrize(("reply", "routed", "others"), [("off", "web", []), ("keep", "proxy", ["proxy", "certbot"])])
+def test_the_projects_proxy_is_left_out_or_gets_the_domain(site, reply, routed, others):
+    proxy = "proxy: {image: nginx, ports: ['80:80', '443:443'], volumes: [./a.conf:/a.conf]}"
+    files = compose(f"web: {{build: ., expose: [80], depends_on: [proxy]}}, {proxy}, certbot: {{image: certbot}}")
+    files["a.conf"] = "auth_basic on;"
+    assert "It has a login" in site.refused(files, *DOMAIN)
+    site.added(files, *DOMAIN, "--run", f"proxy={reply}")
+    assert {*site.stack().project["services"]} == {"web", *others}
+    assert site.service(routed)["x-skep"]["domain"] == ("shop.example.org",)
+    assert_quiet_update(site)
+
+
+def test_a_service_that_only_lends_its_anchor_is_left_out(site):
+    files = {"compose.yaml": "services:\n  base: &base {image: a}\n  web: {<<: *base, expose: [80], command: serve}"}
+    assert "--run base=off|keep" in site.refused(files)
+    site.added(files, "--run", "base=off")
+    assert [*site.stack().project["services"]] == ["web"]
+
+
+def test_the_dotenv_of_a_lone_dockerfile_is_offered(site):
+    site.type("use", "none", "replace")
+    site.added({"Dockerfile": DOCKERFILE, ".env": "A=1\nSECRET_KEY=change-me"})
+    assert variables(site)["A"] == "1"
+    assert re.fullmatch("[0-9a-f]{64}", variables(site)["SECRET_KEY"])
+    assert_quiet_update(site)
+
+
+def test_no_question_has_only_one_choice(site):
+    files = {"compose.prod.yaml": "services: {web: {image: a, ports: ['80:80', '443:443']}}", "compose.dev.yaml": ""}
+    assert "endless loop" in site.added(files, *DOMAIN)
+
+
+@pytest.mark.parametrize(
+    ("keys", "dockerfile", "warning"),
+    [
+        ("environment: [APP_DEBUG=true]", DOCKERFILE, "because of APP_DEBUG=true in web"),
+        ("command: python manage.py runserver", DOCKERFILE, "development server (`runserver`)"),
+        ("command: sh run.sh", "FROM a\nWORKDIR /app\nCOPY main.py .\n", "web runs run.sh, but no longer mounts it"),
+        ("init: true", "FROM a AS b\nCOPY . .\nFROM a\nCOPY --from=b /opt/venv /opt/venv\n", "web will lack its code"),
+    ],
+)
+def test_the_remains_of_development_are_named(site, keys, dockerfile, warning):
+    files = compose(f"web: {{build: ., volumes: [.:/app], {keys}}}")
+    files |= {"Dockerfile": dockerfile, "run.sh": "", "main.py": ""}
+    assert warning in site.added(files, "--mount", ".=code")
+
+
+@pytest.mark.parametrize(("rule", "is_refused"), [("", True), (".env", False), ("!.env", False)])
+def test_a_build_that_copies_an_ignored_dotenv_is_announced(site, rule, is_refused):
+    Path("../shop").mkdir()
+    Path("../shop/.gitignore").write_text(".env")
+    commit(Path("../shop").resolve())
+    warnings = site.added(compose(WEB) | {".env": "A=1", ".dockerignore": rule})
+    assert ("no build starts yet: git ignores .env" in warnings) == is_refused
+
+
+def test_an_error_names_no_file_that_was_not_written(site):
+    error = site.refused(compose("web: {image: a, volumes: ['nothing:/a']}"))
+    assert "compose.yaml:1: services.web.volumes" in error
+    assert "stacks/" not in error
