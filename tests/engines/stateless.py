@@ -93,10 +93,11 @@ echo '<%= session.getId() %>' >/var/lib/tomcat10/webapps/ROOT/index.jsp
 """
 
 _GUNICORN = "exec gunicorn --bind :8000 --timeout 120 site_"
+_CELERY = "python3 -m celery -A site_ worker --beat -c1"
 PROGRAMS = {
     "django": f"cd /app/django; {_GUNICORN}",
     "flask": f"cd /app/flask; python3 -m IPython -c 1; {_GUNICORN}",
-    "celery": f"cd /app/celery; redis-server --save 1 1 & celery -A site_ worker --beat -c1 & {_GUNICORN}",
+    "celery": f"cd /app/celery; redis-server --save 1 1 & {_CELERY} & {_GUNICORN}",
     "next": "cd /app/next; NEXT_TELEMETRY_DISABLED=1 exec node_modules/.bin/next start -p 8000",
     "php": "exec apache2ctl -D FOREGROUND",
     "nginx": "exec nginx -c /app/nginx.conf",

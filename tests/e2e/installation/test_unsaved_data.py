@@ -299,6 +299,7 @@ def test_the_first_database_returns_after_ten_crashes(notes: Notes) -> None:
 
     first = notes.container("crashing")
     assert ask("?40") == "ok"
+    eventually(lambda: bool(notes.advice("crashing")), True, poll_s=3)
     killed = ""
     for _ in range(10):
         eventually(lambda killed=killed: notes.container("crashing") not in ("", killed), True)

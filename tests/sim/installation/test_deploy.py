@@ -80,7 +80,8 @@ def test_an_edit_that_blocks_an_install_blocks_a_named_deploy(site: Roads, name:
     site.start(Road.INSTALL, edit.before)
     site.write({**edit.after, **WIKI})
     told = failure(site, *edit.after)
-    assert "blocked, and will not be deployed" in told
+    is_found_late = name == "anonymous files"  # the plan only begins the search
+    assert ("the deploy is blocked" if is_found_late else "blocked, and will not be deployed") in told
     assert edit.risk in told
     assert [view["generation"] for view in site.laptop.get("/v1/stacks")] == [1]
 

@@ -20,7 +20,7 @@ def test_a_scheduled_round_skips_the_node_even_if_outages_are_allowed(is_early: 
         await next_due(fleet)
         assert home not in fleet.order
         paths["/config"] = True
-        assert "db: it would lose the files in /config" in notes(await fleet.result())[home]
+        assert "moving db would delete the files in /config" in notes(await fleet.result())[home]
         assert fleet.order == [*{D, E} - {home}]
 
     maintained(test)
@@ -35,7 +35,7 @@ def test_a_forced_round_takes_the_node_only_once_the_path_is_disposable() -> Non
         await fleet.start(force=True, nodes=(home,))
         paths["/config"] = True
         round = await fleet.until(lambda round: round.state is not RoundState.RUNNING)
-        assert ("would lose the files" in round.error, fleet.order) == (True, [])
+        assert ("would delete the files" in round.error, fleet.order) == (True, [])
         await fleet.site.apply(DB | {"Mounts": [*DB["Mounts"], {"Target": "/config", "Disposable": True}]})
         await fleet.rounds.resume("managers", ANN)
         await fleet.result()

@@ -117,7 +117,8 @@ def test_a_plan_names_all_obstacles_and_changes_nothing() -> None:
         assert f"{D} may change from 28.5.2 to 29.1.0. Encrypted overlay" in warning
         forced = await fleet.rounds.plan(fleet.request(ignored=(C,), nodes=(A,), force=True))
         assert ["would lose its quorum" in one for one in forced.obstacles] == [True]
-        assert fleet.sim.world.acts - before == {"create service": 1, "remove service": 1}  # the look at the mounts
+        searches = {"create container", "start container", "remove container"}
+        assert {*(fleet.sim.world.acts - before)} == searches
         assert {service.name for service in fleet.site.swarm.services.listed()} == {"web", "db", "proxy"}
         with pytest.raises(NotFoundError, match="has had no round"):
             await fleet.rounds.get("managers")

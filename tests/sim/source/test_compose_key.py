@@ -32,7 +32,7 @@ async def test_a_push_that_adds_or_removes_the_key_waits_for_a_user(site: Follow
         assert held.action == "fail"
         assert held.plan and held.plan.stack
         assert [field.file_key for field in held.plan.stack.services[0].fields] == ["environment.PASSWORD"]
-        await site.by_hand(spec)
+        await site.by_hand(spec, "shop")
         assert await site.sync() == "synced"
 
 
