@@ -201,3 +201,15 @@ def test_the_advice_for_a_written_url_keeps_both_sides_equal(site):
     file.write_text(file.read_text().replace(": changeme", f": '{reference}'").replace("changeme", reference))
     assert (variables(site), variables(site, "db")) == ({"DB_URL": URL.format("zq7")}, {"POSTGRES_PASSWORD": "zq7"})
     assert not refusal(site)
+
+
+def test_half_of_a_pair_of_keys_stays_and_blocks_the_deploy(site):
+    files = compose("web: {image: a, environment: {JWT_PRIVATE_KEY: zq7, JWT_PUBLIC_KEY: zq8}}")
+    assert "skep cannot replace it" in site.added(files, *REPLACE)
+    assert variables(site)["JWT_PRIVATE_KEY"] == "zq7"
+    assert "JWT_PRIVATE_KEY" in refusal(site)
+
+
+def test_a_placeholder_that_the_code_assigns_is_named(site):
+    files = compose("web: {build: .}") | {"shop/settings.py": "SECRET_KEY = 'django-insecure-zq7'"}
+    assert "shop/settings.py has a placeholder as its SECRET_KEY" in site.added(files)

@@ -120,3 +120,9 @@ def test_a_long_list_of_choices_breaks_between_words() -> None:
     write({"compose.yaml": f"services:\n{services}"})
     screen = add("../shop", *DOMAIN, "--data", "none", replies=(("application-11]", "application-3"),))
     assert "shop.example.org leads to application-3:80." in unwrapped(screen)
+
+
+def test_a_typed_password_is_not_shown(site: Site) -> None:
+    write({"compose.yaml": "services: {web: {image: a, environment: ['SMTP_PASSWORD=${SMTP_PASSWORD:?}']}}"})
+    assert "zq7" not in unwrapped(add("../shop", replies=(("its value", "zq7"),)))
+    assert site.secrets.get("shop@env").split() == [b"SMTP_PASSWORD=zq7"]

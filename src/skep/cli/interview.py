@@ -189,8 +189,8 @@ def _invalid(faults: Sequence[Fault]) -> CommandError:
 def _ask(question: Question, text: str, answers: Answers) -> Answers:
     """Add the user's reply. At the end of the input, the run goes on as it would without a terminal."""
     while True:
-        _prompt(printable(text), f"[{printable(question.prompt)}]")
         with _hidden_input() if question.is_secret and sys.stdin.isatty() else nullcontext():
+            _prompt(printable(text), f"[{printable(question.prompt)}]")
             line = sys.stdin.buffer.readline()
         if not line:
             tell("")

@@ -14,6 +14,9 @@ from skep.specs.compose.host import absolute
 
 CODE_FILE = re.compile(r".*\.(?:py|[cm]?[jt]sx?|rb|ru|php|go|rs|java|jar|cs|exs?|html|css|vue|\*)")
 """The name or the pattern of a file that is likely to be part of a program."""
+_SETTINGS_CODE = re.compile(
+    r"(?:^|/)(?:settings|config|app|main|server|auth|env)(?:/[^/]+)?\.(?:py|[cm]?[jt]s|rb|php)$"
+)
 _DOCKERFILE_NAME = re.compile(r"(?:.+[._-])?(?:docker|container)file(?:[._-](?!.*(?:ignore|ya?ml)$).+)?", re.IGNORECASE)
 
 
@@ -57,6 +60,13 @@ def stage_of(project: Project, service: str) -> Stage:
         return Stage()
     text = build.get("dockerfile_inline") or text_of(project, dockerfile_of(project, service))
     return read_stage(text, build.get("target", ""), build.get("args"))
+
+
+def settings_code(project: Project, service: str) -> dict[str, str]:
+    """The texts of the files in a build's context whose names suggest a program's settings, by path in the project."""
+    files = project.files.search(context_of(project, service)) if service else ()
+    names = {project.files.relative(file): file for file in files}
+    return {name: text_of(project, file) for name, file in names.items() if _SETTINGS_CODE.search(name)}
 
 
 def copied_to(stage: Stage, file: str) -> Iterator[str]:

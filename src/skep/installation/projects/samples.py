@@ -162,7 +162,7 @@ def _has_signed(key: str, token: str) -> bool:
 
 def _signed_warning(sample: Sample) -> str:
     is_derived = PasswordKind.DERIVED in sample.kinds
-    cause = "is a hash or a signed token" if is_derived else "has signed a token of the project"
+    cause = "is a hash, a signed token or half of a pair of keys" if is_derived else "has signed a token of the project"
     return f"{sample.names[0]} {cause}, so skep cannot replace it. Make your own, as the project's guide says"
 
 

@@ -12,7 +12,7 @@ from itertools import chain, count
 from skep.installation.projects.containers import Container, find_containers
 from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
 from skep.installation.projects.held_samples import Sample
-from skep.installation.projects.images import context_of, dockerfile_of, text_of
+from skep.installation.projects.images import context_of, dockerfile_of, settings_code, text_of
 from skep.installation.projects.kept_secrets import env_text
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.published import is_env_name, is_sample_name, variables_in
@@ -30,9 +30,6 @@ from skep.specs.compose.password_texts import passwords_of
 _ADDRESS = re.compile(r"UR[LI]$|DSN$", re.IGNORECASE)
 _LIVE_NAMES = (ENV_FILE, ".env.prod", ".env.production")
 """The files that frameworks read by themselves. A later one outranks an earlier one."""
-_SETTINGS_CODE = re.compile(
-    r"(?:^|/)(?:settings|config|app|main|server|auth|env)(?:/[^/]+)?\.(?:py|[cm]?[jt]s|rb|php)$"
-)
 _FALLBACK = re.compile(
     r"""(?:(?:environ\.get|getenv|\benv(?:\.str)?|\bconfig|ENV\.fetch)\(\s*["']|process\.env\.)(?P<name>[A-Z_]++)"""
     r"""["']?(?:,\s*(?:default=)?|\)?\s*(?:or|\|\||\?\?)\s*)["'](?P<value>[^"'\n]++)["']"""
@@ -65,8 +62,7 @@ def supply_hidden_samples(draft: Draft, answers: Answers) -> None:
 
 def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
     """The keys with which a built program signs if their variables are unset, unless its `.env` sets them."""
-    files = project.files.search(context_of(project, container.builder)) if container.builder else ()
-    texts = (text_of(project, file) for file in files if _SETTINGS_CODE.search(project.files.relative(file)))
+    texts = settings_code(project, container.builder).values()
     found = (match for text in texts for match in _FALLBACK.finditer(text))
     own = variables_in(decode(project.texts.get(project.dotenv, b""), "replace"))
     return {

@@ -20,13 +20,14 @@ class PasswordKind(Enum):
     TOKEN = auto()
     """It may be the application's own, or that of an account elsewhere."""
     DERIVED = auto()
-    """It is a hash, or a token that a key has signed."""
+    """It is a hash, a token that a key has signed, or the private half of a pair. No random value can replace it."""
     OUTSIDE = auto()
     """It is for an account elsewhere, such as a mail server's, or it is no secret. It opens nothing on the site."""
 
 
 _DERIVED_VALUE = re.compile(r"eyJ[\w-]+\.[\w-]+\.[\w-]+|\$(?:2[abxy]?|argon2\w*|apr1|[156]|pbkdf2[\w-]*)\$.+")
 _DERIVED_NAME = re.compile(r"_(?:HASH|SHA\d+)$|HASHED", re.IGNORECASE)
+_PRIVATE_HALF = re.compile(r"(?:PRIV(?:ATE)?|RSA|SSH)_?KEY$", re.IGNORECASE)
 _SIGNING = re.compile(
     r"JWT|SIGN(?!UP)|CRYPT|SALT|PEPPER|SESSION|COOKIE|CSRF|FERNET|NONCE|KEY_BASE|SECRET_PASS", re.IGNORECASE
 )
@@ -64,6 +65,7 @@ def kind_of(name: str, value: str) -> PasswordKind:
     is_password = bool(_PASSWORD.search(name))
     rules = (
         (_DERIVED_VALUE.fullmatch(value) or _DERIVED_NAME.search(name), PasswordKind.DERIVED),
+        (_PRIVATE_HALF.search(name) and not _OUTSIDE.search(name), PasswordKind.DERIVED),
         (_SIGNING.search(name) and not (is_password and is_for_database(name)), PasswordKind.KEY),
         (is_for_database(name) and (is_password or not _KEY.search(name)), PasswordKind.DATABASE),
         (_SERVER.search(name), PasswordKind.DATABASE),
