@@ -169,7 +169,8 @@ class Holds:
         if changes_routing(live.spec, spec) or is_scaled_to_zero(spec) or not options.hold:
             await self.end(cluster, live)
             return
-        if not (may_stop_containers(live.spec, spec) and has_blackout(spec, options, sum(task.runs for task in tasks))):
+        running = sum(task.runs for task in tasks) or int(live.name in self._holds)  # a hold stands in for a replica
+        if not (may_stop_containers(live.spec, spec) and has_blackout(spec, options, running)):
             return
         async with self._lock(live.name):
             try:

@@ -73,6 +73,9 @@ class UrlFeature(Feature):
             world.clusters, world.static, proxies, core.catalog, core.observations, core.supervisor
         )
         self._leaks = ProxyLeaks(core.catalog, core.status.monitor)
+        self._connect(proxies, checks)
+
+    def _connect(self, proxies: Proxies, checks: HoldChecks) -> None:
         proxies.on_listing.append(self.holds.note_listing)
         checks.on_responses.append(self.requests.note_responses)
         self.holds.on_end += (self.urls.note_hold_end, self.histories.note_hold_end, self.requests.note_hold_end)
