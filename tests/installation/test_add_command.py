@@ -122,7 +122,7 @@ def test_the_result_names_what_needs_a_look() -> None:
     assert "No data is copied into the volumes: path.media, data." in result.out
     assert "compose.override.yaml is left out" in result.err
     assert "The stack has no `backup`" in result.out
-    assert "APP_URL" in result.err
+    assert "APP_URL=https://shop.example.org" in result.out
     assert "each release deletes the files that a service writes in /app" in result.err
 
 

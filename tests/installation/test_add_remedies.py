@@ -176,7 +176,6 @@ def test_no_question_has_only_one_choice(site):
 @pytest.mark.parametrize(
     ("keys", "dockerfile", "warning"),
     [
-        ("environment: [APP_DEBUG=true]", DOCKERFILE, "because of APP_DEBUG=true in web"),
         ("command: python manage.py runserver", DOCKERFILE, "development server (`runserver`)"),
         ("command: sh run.sh", "FROM a\nWORKDIR /app\nCOPY main.py .\n", "web runs run.sh, but no longer mounts it"),
         ("init: true", "FROM a AS b\nCOPY . .\nFROM a\nCOPY --from=b /opt/venv /opt/venv\n", "web will lack its code"),

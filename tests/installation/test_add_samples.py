@@ -208,8 +208,3 @@ def test_half_of_a_pair_of_keys_stays_and_blocks_the_deploy(site):
     assert "skep cannot replace it" in site.added(files, *REPLACE)
     assert variables(site)["JWT_PRIVATE_KEY"] == "zq7"
     assert "JWT_PRIVATE_KEY" in refusal(site)
-
-
-def test_a_placeholder_that_the_code_assigns_is_named(site):
-    files = compose("web: {build: .}") | {"shop/settings.py": "SECRET_KEY = 'django-insecure-zq7'"}
-    assert "shop/settings.py has a placeholder as its SECRET_KEY" in site.added(files)

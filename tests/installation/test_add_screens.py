@@ -88,7 +88,7 @@ def test_a_usual_project_fits_one_screen_with_its_questions() -> None:
 
 
 def test_the_summary_has_every_warning_of_the_full_report(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    files = {"compose.yaml": COMPOSE.replace("{DB_PASSWORD", "{APP_DEBUG: 1, DB_PASSWORD")}
+    files = {"compose.yaml": COMPOSE.replace("{DB_PASSWORD", "{API: host.docker.internal, DB_PASSWORD")}
     write(files)
     text = unwrapped(add("../shop", *DOMAIN, *ANSWERS))
     (tmp_path / "other").mkdir()

@@ -138,6 +138,8 @@ def _replacement_lines(draft: Draft) -> Iterator[str]:
     if draft.replaced:
         yield f"Generated random values for {', '.join(draft.replaced)}."
     yield from (f"To see the login's {name}, run `{command}`." for name, command in draft.logins.items())
+    if draft.live_values:
+        yield f"Set for the live site: {', '.join(map('='.join, draft.live_values.items()))}"
     for name in draft.project.pinned:
         yield f"{name} runs {draft.project.services.section(name)['image']}, since the project names no version."
 

@@ -14,6 +14,7 @@ from skep.installation.projects.decisions import Decisions, decide, take_decisio
 from skep.installation.projects.differences import blackout_warnings, stack_warnings
 from skep.installation.projects.draft import Draft, Previous
 from skep.installation.projects.encryption import take_files
+from skep.installation.projects.live_values import address_questions, take_live_values
 from skep.installation.projects.project import ProjectFiles, escaped
 from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.routing import balancer_settings
@@ -80,10 +81,11 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
         _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
     check_draft(draft, destination.defaults)
     supply_hidden_samples(draft, decisions.answers)
-    if questions := list(sample_questions(draft, decisions.answers)):
+    if questions := [*address_questions(decisions), *sample_questions(draft, decisions.answers)]:
         return questions
     take_samples(draft, decisions.answers)
     take_supplied(draft)
+    take_live_values(draft, decisions, destination.defaults)
     if len(destination.repositories) == 1:
         _add_backup(draft, decisions, destination)
     _list_host_folders(draft, destination)

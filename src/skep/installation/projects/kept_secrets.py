@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from skep.installation.checkout import git_output
+from skep.installation.projects.development import is_for_developers
 from skep.installation.projects.draft import Draft, KeptSecret
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.published import Published, committed_text, published_in_settings, sample_marks
@@ -97,7 +98,7 @@ class SecretChanges:
         return name in self.new_words and name not in self.old_words
 
     def _compare_variables(self, secret: str, text: EnvText, theirs: Mapping[str, str], file: str) -> None:
-        """Name the values that differ, unless the project has only a sample or an empty password."""
+        """Name the values that differ, except the project's samples, empty passwords and developers' values."""
         ours = variables_of(text)
         marks = "".join(line.text for line in text.lines if not line.name)
         differing = [
@@ -105,6 +106,7 @@ class SecretChanges:
             for name, value in theirs.items()
             if ours.get(name, value) != value and sample_mark(name, value).strip() not in marks
             if value or not is_password_variable(name, ours[name])
+            if not is_for_developers(name, value)
         ]
         if differing:
             fact = f"the stack keeps its own {', '.join(differing)}, although {file} has other values"

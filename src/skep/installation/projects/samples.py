@@ -12,6 +12,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from skep.installation.projects.containers import runs_server
+from skep.installation.projects.development import fixed_settings
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.held_samples import Held, Sample, find_samples, replace_samples
 from skep.installation.projects.published import committed_text
@@ -42,7 +43,11 @@ def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:
     """The question about all samples, and one for each that cannot be replaced unasked. Raises RefusedError."""
     samples = find_samples(draft)
     replies = answers.of(Flag.SAMPLES)
-    require_subjects(Flag.SAMPLES, replies, [name for sample in samples for name in sample.names], "sample password")
+    known = [
+        *(name for sample in samples for name in sample.names),
+        *(one.name for one in fixed_settings(draft.project)),
+    ]
+    require_subjects(Flag.SAMPLES, replies, known, "sample password")
     undecided = [sample for sample in samples if _matters(sample) and not _own_reply(sample, answers)]
     if undecided and "" not in replies:
         names = listing([sample.names[0] for sample in undecided])

@@ -49,7 +49,7 @@ def supply_hidden_samples(draft: Draft, answers: Answers) -> None:
         written = container.service.section("environment")
         declared = {name: value for name, value in container.stage.environment.items() if "$" not in value}
         built_in = _fallback_keys(draft.project, container) | declared
-        for variable, value in (built_in | _in_image(draft.project, container)).items():
+        for variable, value in (built_in | variables_in_image(draft.project, container)).items():
             is_own = built_in.get(variable) == value
             is_sample = any(is_own or password in draft.published for password in passwords_of(variable, value))
             is_inner = kind_of(variable, value) is not PasswordKind.OUTSIDE
@@ -70,7 +70,7 @@ def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
     }
 
 
-def _in_image(project: Project, container: Container) -> dict[str, str]:
+def variables_in_image(project: Project, container: Container) -> dict[str, str]:
     """The variables of a built image: those of the env files that it copies, and those of its Dockerfile."""
     if not container.builder:
         return {}

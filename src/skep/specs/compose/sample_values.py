@@ -51,9 +51,11 @@ def find_sample_values(project: Section) -> SampleValues:
     for name, value, place in _variables(project):
         for variable in _written_passwords(name, value, place):
             passwords.setdefault(variable, place)
-        if domains and _is_local_address(name, value) and not any(domain in value for domain in domains):
+        if domains and is_local_address(name, value):
             addresses.setdefault(name, place)
-    return SampleValues(passwords, addresses)
+    # A database often shares the application's env file, and ignores the address in it.
+    settled = {name for name, value, _ in _variables(project) if any(domain in value for domain in domains)}
+    return SampleValues(passwords, {name: place for name, place in addresses.items() if name not in settled})
 
 
 def with_samples(contents: StackContents, project: Section, report: Report) -> StackContents:
@@ -225,5 +227,6 @@ def _written_passwords(name: str, value: str, place: Place) -> list[str]:
     return [password.default_of or name for password in passwords_in(name, template) if password.text in actual]
 
 
-def _is_local_address(name: str, value: str) -> bool:
+def is_local_address(name: str, value: str) -> bool:
+    """Whether a variable has localhost in an address that others may have to reach."""
     return bool(_ADDRESS_NAME.search(name) and not _INNER_NAME.search(name) and _LOCALHOST.search(value))

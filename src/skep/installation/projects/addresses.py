@@ -1,0 +1,111 @@
+"""Finds the variables in which a project has `localhost` for the site's own address, and gives their new values."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from skep.installation.projects.containers import runs_server
+from skep.installation.projects.decisions import Decisions
+from skep.installation.projects.project import Project
+from skep.model.domains import split_domain
+from skep.specs.compose.sample_values import is_local_address
+
+_ADDRESS = re.compile(
+    r"(?:(?P<scheme>http|ws)s?://)?(?:localhost|127\.0\.0\.1)(?::(?P<port>\d+))?(?P<path>(?:/[a-z0-9_.-]{0,15})*)"
+)
+"""Has no room for a login, a query or a token, since the new value stands in a plain file."""
+_OWN_NAME = re.compile(
+    r"(?:NEXT_PUBLIC_|PUBLIC_|VITE_)?(?:APP|SITE|BASE|PUBLIC|ROOT|NEXTAUTH|BETTER_AUTH)_URL|ORIGIN", re.IGNORECASE
+)
+"""Such a variable has the site's address, whatever its port is."""
+_LIKELY_NAME = re.compile(
+    r"(?:^|_)(?:(?:APP|SITE|BASE|PUBLIC|ROOT|EXTERNAL|FRONTEND)_?URL|DOMAIN|ORIGIN|FQDN)$", re.IGNORECASE
+)
+_OTHER_NAME = re.compile(r"MAIL|SMTP|LDAP|PROXY|UPSTREAM|SERVER_?NAME|(?<![A-Z])(?:DB|S3)_", re.IGNORECASE)
+_LIST_NAME = re.compile(r"(?:ALLOWED|TRUSTED|CORS)_(?:HOSTS|ORIGINS)$", re.IGNORECASE)
+_LIST_ITEM = re.compile(r"(?:https?://)?[\w.:\[\]-]+")
+_PARTS = {
+    ("_SCHEME", "http"): "https",
+    ("_PROTOCOL_USESSL", "false"): "true",
+    ("_URL_ADDPORT", "true"): "false",
+}
+"""By the end of its name and its value, the new value of a variable that completes a bare host to a URL."""
+
+
+@dataclass(frozen=True, slots=True)
+class Addresses:
+    """The site's domain, and the services that a developer reaches at `localhost`.
+
+    domains: by service, for those that have one. owners: the service at each port of `localhost`.
+    """
+
+    domain: str
+    domains: Mapping[str, str]
+    owners: Mapping[str, str]
+
+    def values(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """The new values of those of a service's variables that clearly mean the site."""
+        values = {name: new for name, value in variables.items() if (new := self._value(name, value))}
+        starts = tuple(name.partition("_")[0] + "_" for name, value in values.items() if "://" not in value)
+        for name, value in variables.items():
+            for (end, old), new in _PARTS.items():
+                if name.startswith(starts) and name.endswith(end) and value == old and not _OTHER_NAME.search(name):
+                    values[name] = new
+        return values
+
+    def unreachable(self, variables: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+        """Each variable that means a service without a domain, and that service."""
+        for name, value in variables.items():
+            owner = self.owners.get(address["port"]) if (address := _address(name, value)) else None
+            if owner and owner not in self.domains and not _LIST_NAME.search(name):
+                yield name, owner
+
+    def _value(self, name: str, value: str) -> str:
+        if not value:
+            return f"https://{self.domain}" if _OWN_NAME.fullmatch(name) else ""
+        if _LIST_NAME.search(name):
+            return self._extended(value) if is_local_address(name, value) else ""
+        if not (address := _address(name, value)):
+            return ""
+        is_likely = address["port"] in (None, "80", "443") and _LIKELY_NAME.search(name)
+        if owner := self.owners.get(address["port"]):
+            domain = self.domains.get(owner, "")
+        else:
+            domain = self.domain if is_likely or _OWN_NAME.fullmatch(name) else ""
+        if not domain:
+            return ""
+        host, path = split_domain(domain)
+        if not address["scheme"]:
+            return host + address["path"]
+        return f"{address['scheme']}s://{host}{address['path'] if address['path'].startswith(path) else path}"
+
+    def _extended(self, value: str) -> str:
+        """A list with the domain too. `localhost` stays, since a health check may ask for it."""
+        host = split_domain(self.domain)[0]
+        if host in value or not all(map(_LIST_ITEM.fullmatch, re.split("[, ]+", value))):
+            return ""
+        separator = " " if " " in value and "," not in value else ","
+        return f"{value}{separator}{'https://' if '://' in value else ''}{host}"
+
+
+def find_addresses(decisions: Decisions) -> Addresses | None:
+    """The addresses of a new stack, or None without a domain."""
+    domain = decisions.answers.domain
+    if not decisions.route or "*" in domain:
+        return None
+    domains = {route.service: path for path, route in decisions.paths.items()} | {decisions.route.service: domain}
+    owners = dict(_published(decisions.project))
+    if not decisions.project.services[decisions.route.service].get("ports"):
+        owners.setdefault(str(decisions.route.port), decisions.route.service)
+    return Addresses(domain, domains, owners)
+
+
+def _published(project: Project) -> Iterator[tuple[str, str]]:
+    """Each port that Compose would publish, with its service. No browser visits a database."""
+    for name, service in project.services.items():
+        ports = () if runs_server(project, name) else service.get("ports", ())
+        yield from ((str(port["published"]), name) for port in ports if port.get("published"))
+
+
+def _address(name: str, value: str) -> re.Match[str] | None:
+    return _ADDRESS.fullmatch(value) if is_local_address(name, value) and not _OTHER_NAME.search(name) else None
