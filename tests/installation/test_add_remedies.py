@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.installation.builds.leaks import leak_refusals
 from skep.installation.stack_files import first_install_faults, read_stacks
 from skep.model.open_ports import open_ports
 from tests.cli.shell import run_skep
@@ -187,13 +188,35 @@ def test_the_remains_of_development_are_named(site, keys, dockerfile, warning):
     assert warning in site.added(files, "--mount", ".=code")
 
 
-@pytest.mark.parametrize(("rule", "is_refused"), [("", True), (".env", False), ("!.env", False)])
-def test_a_build_that_copies_an_ignored_dotenv_is_announced(site, rule, is_refused):
+def ignoring_dotenv(files):
     Path("../shop").mkdir()
     Path("../shop/.gitignore").write_text(".env")
     commit(Path("../shop").resolve())
-    warnings = site.added(compose(WEB) | {".env": "A=1", ".dockerignore": rule})
-    assert ("no build starts yet: git ignores .env" in warnings) == is_refused
+    return files | {".env": "A=1"}
+
+
+@pytest.mark.parametrize("rule", [".env", "!.env"])
+def test_a_dockerignore_that_names_the_dotenv_raises_no_question(site, rule):
+    assert "no build starts" not in site.added(ignoring_dotenv(compose(WEB)) | {".dockerignore": rule})
+
+
+def test_the_project_is_not_edited_without_the_users_word(site):
+    assert "--dockerignore add|skip" in site.refused(ignoring_dotenv(compose(WEB)))
+    assert "no build starts yet: git ignores .env" in site.added({}, "--dockerignore", "skip")
+    assert not Path("../shop/.dockerignore").exists()
+
+
+@pytest.mark.parametrize(("old", "new"), [("", b".env\n"), ("a\r\nb", b"a\r\nb\r\n.env\r\n")])
+@pytest.mark.parametrize(("keys", "targets"), [("", ["/app/.env"]), (", env_file: .env", [])])
+def test_the_encrypted_dotenv_replaces_that_in_the_image(site, old, new, keys, targets):
+    files = ignoring_dotenv(compose(f"web: {{build: .{keys}}}")) | ({".dockerignore": old} if old else {})
+    assert "no build starts" not in site.added(files, "--dockerignore", "add")
+    assert Path("../shop/.dockerignore").read_bytes() == new
+    assert "No file of shop was changed" in run_skep("add", "shop", "--update").out
+    stack = site.stack()
+    assert list(leak_refusals(Path.cwd(), stack.builds[0])) == []
+    spec = stack.contents.services[0].body["TaskTemplate"]["ContainerSpec"]
+    assert [secret["File"]["Name"] for secret in spec.get("Secrets", ())] == targets
 
 
 def test_an_error_names_no_file_that_was_not_written(site):

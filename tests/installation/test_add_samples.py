@@ -208,3 +208,18 @@ def test_half_of_a_pair_of_keys_stays_and_blocks_the_deploy(site):
     assert "skep cannot replace it" in site.added(files, *REPLACE)
     assert variables(site)["JWT_PRIVATE_KEY"] == "zq7"
     assert "JWT_PRIVATE_KEY" in refusal(site)
+
+
+@pytest.mark.parametrize("line", ["POSTGRES_URL=", "POSTGRES_URL= # e.g. postgres://app:your_password@host/app"])
+def test_an_empty_url_leads_to_the_projects_database(site, line):
+    clients = (f"{name}: {{image: {name}, environment: ['POSTGRES_URL=${{POSTGRES_URL}}']}}" for name in ("web", "job"))
+    site.added(compose(", ".join([*clients, DB])) | {".env": f"{line}\n"}, *REPLACE)
+    assert "keeps its own" not in run_skep("add", "shop", "--update").err
+    url = f"postgresql://postgres:{variables(site, 'db')['POSTGRES_PASSWORD']}@db:5432/postgres"
+    assert [variables(site, name)["POSTGRES_URL"] for name in ("web", "job")] == [url, url]
+    assert "changeme" not in url
+
+
+def test_a_key_with_only_a_comment_is_generated(site):
+    site.added(compose("web: {image: a, env_file: .env}") | {".env": "BETTER_AUTH_SECRET= # random\n"}, *REPLACE)
+    assert re.fullmatch("[0-9a-f]{64}", variables(site)["BETTER_AUTH_SECRET"])

@@ -681,6 +681,13 @@ COMMANDS = (
                 help="The major version for an image `postgres` that names none.",
             ),
             option("dotenv", "--dotenv", metavar="use|skip", many=True, help="Use the .env beside a lone Dockerfile."),
+            option(
+                "dockerignore",
+                "--dockerignore",
+                metavar="add|skip",
+                many=True,
+                help="Add `.env` to the project's .dockerignore, if git ignores that file and a build copies it.",
+            ),
             FULL_REPORT,
         ],
         client=False,

@@ -42,7 +42,7 @@ def add(
 ) -> None:
     """Make a stack of a project's Compose file or Dockerfile.
 
-    Copies the files, encrypts the variables and secrets, and deploys nothing. The project stays as it is.
+    Copies the files, encrypts the variables and secrets, and deploys nothing. It edits no project unasked.
     Asks where it would have to guess. Without a terminal, flags must answer.
 
     --update takes the project's changes over, with the stored answers. Flags change these answers.

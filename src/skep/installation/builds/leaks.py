@@ -3,7 +3,7 @@
 import os
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -60,10 +60,14 @@ def _is_private(root: Path, path: str) -> bool:
     return bool(is_suspect) and not is_tracked(root, root / path)
 
 
-def leak_refusals(folder: Path, build: ServiceBuild) -> Iterator[str]:
-    """The reasons not to build: each `.env` that the user keeps from git, and that the image would get unasked."""
+def leak_refusals(folder: Path, build: ServiceBuild, amended: Collection[Path] = ()) -> Iterator[str]:
+    """The reasons not to build: each `.env` that the user keeps from git, and that the image would get unasked.
+
+    `amended` are the `.dockerignore` files that are about to get the line `.env`.
+    """
     for private in private_files(folder, build):
-        if private.is_local_env and not private.is_wanted:
+        is_settled = private.rule == ".env" and Path(os.path.normpath(private.ignore_file)) in amended
+        if private.is_local_env and not (private.is_wanted or is_settled):
             yield (
                 f"git ignores {private.rule}, but the image would get it, and every host can read an image. "
                 f"Add the line `{private.rule}` to {private.ignore_file}. If the application needs the variables, give "

@@ -15,10 +15,11 @@ from skep.installation.projects.differences import blackout_warnings, stack_warn
 from skep.installation.projects.draft import Draft, Previous
 from skep.installation.projects.encryption import take_files
 from skep.installation.projects.live_values import address_questions, take_live_values
+from skep.installation.projects.local_dotenv import ignore_questions, take_dotenv_mounts
 from skep.installation.projects.project import ProjectFiles, escaped
 from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.routing import balancer_settings
-from skep.installation.projects.samples import sample_questions, take_samples
+from skep.installation.projects.samples import sample_questions, supply_database_urls, take_samples
 from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
 from skep.installation.projects.trial import check_draft, read_draft
 from skep.model.defaults import Defaults
@@ -81,10 +82,18 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
         _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
     check_draft(draft, destination.defaults)
     supply_hidden_samples(draft, decisions.answers)
-    if questions := [*address_questions(decisions), *sample_questions(draft, decisions.answers)]:
+    first = read_draft(draft, destination.defaults)
+    supply_database_urls(draft, decisions.answers)
+    questions = [
+        *address_questions(decisions),
+        *ignore_questions(draft, first, decisions.answers),
+        *sample_questions(draft, decisions.answers),
+    ]
+    if questions:
         return questions
     take_samples(draft, decisions.answers)
     take_supplied(draft)
+    take_dotenv_mounts(draft, first, decisions.answers)
     take_live_values(draft, decisions, destination.defaults)
     if len(destination.repositories) == 1:
         _add_backup(draft, decisions, destination)
@@ -94,7 +103,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
     draft.warnings += (*stack_warnings(draft, stack, decisions), *blackout_warnings(stack, destination.neighbours))
     for build in stack.builds:
-        leaks = leak_refusals(Path(destination.directory).parents[1], build)
+        leaks = leak_refusals(Path(destination.directory).parents[1], build, draft.ignore_files)
         draft.warnings += (f"no build starts yet: {leak}" for leak in leaks)
     return Addition(draft, stack, _undumped_servers(decisions, stack.contents))
 

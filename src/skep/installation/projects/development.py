@@ -58,8 +58,9 @@ def production_values(variables: Mapping[str, str]) -> dict[str, str]:
 
 
 def is_for_developers(name: str, value: str) -> bool:
-    """Whether a variable has a debug mode or a local address."""
-    return bool(production_values({name: value})) or is_local_address(name, value)
+    """Whether a variable has a debug mode, a part of a local address, or only a comment."""
+    is_local = is_local_address(name, value) or (name.endswith("_SCHEME") and value == "http")
+    return bool(production_values({name: value})) or is_local or value.startswith("# ")
 
 
 def fixed_settings(project: Project) -> Iterator[FixedSetting]:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain, count
+from pathlib import Path
 from typing import Any
 
 from ruamel.yaml import YAML
@@ -105,6 +106,7 @@ class Draft:
     supplied: by service, the variables that only the stack gives it, as `generated.yaml` writes them.
     replaced: the names of the samples that have new values. logins: the command that shows each such login.
     live_values: the variables that have other values on a live site, with those.
+    ignore_files: the project's `.dockerignore` files that get the line `.env`.
     record: the facts for the next update, which `generated.yaml` holds too.
     copied_from: the original of each copy.
     warnings: the differences from the project that the reader of stacks cannot see.
@@ -126,6 +128,7 @@ class Draft:
         self.supplied = {service: dict(variables) for service, variables in earlier.items()}
         self.replaced: list[str] = []
         self.logins: dict[str, str] = {}
+        self.ignore_files: set[Path] = set()
         self.live_values: dict[str, str] = {}
         self.record = AddRecord(_require_text(posixpath.relpath(project.files.root, directory)))
         self.warnings: list[str] = []

@@ -30,6 +30,7 @@ REPLACE = "replace"
 CLOSED = "closed"
 OPEN = "open"
 USE = "use"
+ADD = "add"
 SKIP = "skip"
 
 ASK = "ask"
@@ -66,6 +67,7 @@ class Flag(StrEnum):
     RUN = "--run"
     POSTGRES = "--postgres"
     DOTENV = "--dotenv"
+    DOCKERIGNORE = "--dockerignore"
     ENV = "--env"
 
     @property
@@ -87,12 +89,14 @@ FORMS = {
     Flag.RUN: (r".+=(?:off|keep)", "SERVICE=off or SERVICE=keep"),
     Flag.POSTGRES: (r".+=(?:9\.[0-6]|[1-9][0-9])", "SERVICE=VERSION, such as db=17"),
     Flag.DOTENV: (r"=(?:use|skip)", "use or skip"),
+    Flag.DOCKERIGNORE: (r"=(?:add|skip)", "add or skip"),
 }
 """The flags that take `SUBJECT=REPLY`, each with the pattern of its values, and that pattern in words.
 
 A reply without a subject is for all subjects that have none.
 """
 
+_NOT_STORED = (Flag.SAMPLES, Flag.DOCKERIGNORE)
 _TRIAL_REPLIES = {Flag.DATA: NO_DATA, Flag.PORT: "80", Flag.POSTGRES: "17", Flag.ENV: "1"}
 _PLACEHOLDERS = {Flag.DATA: "PATH", Flag.PORT: "NUMBER", Flag.POSTGRES: "VERSION", Flag.ENV: "VALUE"}
 
@@ -249,7 +253,7 @@ class Answers:
             "dotenv_mounts": sorted(self.dotenv_mounts),
             "volumes": {service: dict(sorted(added.items())) for service, added in sorted(self.volumes.items())},
             "behind_proxy": sorted(self.behind_proxy),
-            **{flag.key: dict(sorted(self.of(flag).items())) for flag in FORMS if flag is not Flag.SAMPLES},
+            **{flag.key: dict(sorted(self.of(flag).items())) for flag in FORMS if flag not in _NOT_STORED},
         }
         return {key: value for key, value in values.items() if value}
 

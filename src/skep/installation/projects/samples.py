@@ -17,7 +17,7 @@ from skep.installation.projects.draft import Draft
 from skep.installation.projects.held_samples import Held, Sample, find_samples, replace_samples
 from skep.installation.projects.published import committed_text
 from skep.installation.projects.questions import KEEP, REPLACE, Answers, Flag, Question, require_subjects
-from skep.installation.projects.supplied import supply_password
+from skep.installation.projects.supplied import has_url, supply_password
 from skep.installation.projects.variables import is_stand_in
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.folder import ENV_SECRET
@@ -34,9 +34,23 @@ _CIPHER_LENGTHS = (16, 32)
 """An application may use a key of such a length as it is, for AES."""
 _KEY_BYTES = 32
 _BASE64_KEY = re.compile(r"[\w+/-]{43}=")
+_DATABASE_URL = re.compile(r"(?:DATABASE|DB|POSTGRES|POSTGRESQL|MYSQL|MARIADB)_UR[LI]")
 _BASE64_PREFIX = "base64:"
 _ALL_CLASSES = "Aa1-"
 """Satisfies a server that demands capitals, digits and signs. It needs no escape in a URL or a shell."""
+
+
+def supply_database_urls(draft: Draft, answers: Answers) -> None:
+    """Fill each empty variable such as `DATABASE_URL`, if exactly one database has no client with its password."""
+    project = draft.project
+    samples = find_samples(draft)
+    lonely = [one for one in samples if _is_only_servers(draft, one) and one.services and _doubt(draft, one, samples)]
+    usable = [one for one in lonely if has_url(project, one) and not _own_reply(one, answers)]
+    for name, service in project.services.items() if len(usable) == 1 else ():
+        for variable, value in service.section("environment").items():
+            is_empty = not value and variable not in answers.variables
+            if is_empty and _DATABASE_URL.fullmatch(variable) and not runs_server(project, name):
+                supply_password(draft, name, variable, usable[0])
 
 
 def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:

@@ -96,6 +96,11 @@ def supply_password(draft: Draft, service: str, variable: str, sample: Sample) -
         draft.supplied.setdefault(name, {})[variable] = text
 
 
+def has_url(project: Project, sample: Sample) -> bool:
+    """Whether skep knows the form of a URL for the server that has this password."""
+    return server_in(find_containers(project, Answers())[min(sample.services)].image) in _URL_PARTS
+
+
 def _url(project: Project, sample: Sample, password: str) -> str:
     container = find_containers(project, Answers())[min(sample.services)]
     server = server_in(container.image)

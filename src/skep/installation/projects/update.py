@@ -102,6 +102,8 @@ def _refuse_new_values(answers: Answers, existing: Existing) -> None:
     """Raise RefusedError for a flag that asks for another value of one of the stack's variables."""
     if answers.of(Flag.SAMPLES):
         raise RefusedError(f"an update changes no password, since data may need it: leave out {Flag.SAMPLES}")
+    if answers.of(Flag.DOCKERIGNORE):
+        raise RefusedError(f"an update changes nothing in the project: leave out {Flag.DOCKERIGNORE}")
     values = variables_in(decode(existing.dotenv.value, "replace")) if existing.dotenv else {}
     for name in (name for name, value in answers.variables.items() if (values.get(name) or value) != value):
         raise RefusedError(f"an update changes no variable: run `skep env set {existing.name} {name}`")

@@ -29,11 +29,12 @@ _STAND_IN = "change-me-unset-"
 _TRIAL_VALUE = "1"
 """Suits a port, a tag and a volume's name. With it, one run finds the project's other questions too."""
 _NEEDED_KEY = re.compile(
-    r"(?:^|_)(?:SECRET_KEY_BASE|(?:JWT|SESSION|COOKIE|NEXTAUTH|TOKEN)_SECRET(?:_KEY)?|ENCRYPTION_KEY)$"
+    r"(?:^|_)(?:SECRET_KEY_BASE|(?:JWT|SESSION|COOKIE|NEXTAUTH|BETTER_AUTH|TOKEN)_SECRET(?:_KEY)?|ENCRYPTION_KEY)$"
     r"|^(?:DJANGO_|FLASK_|APP_|CORE_|AUTH_)?SECRET(?:_KEY)?$|^APP_KEY$|^SECRET_PASSWORD$"
 )
 """The keys without which an application signs with nothing, or with a value from its source."""
 _SERVER_PASSWORD = re.compile(r"(?:POSTGRES|MYSQL|MARIADB|MONGO_INITDB)_(?:ROOT_)?PASSWORD")
+_ONLY_COMMENT = re.compile(r"^(?:export )?(\w+)=[ \t]+# ", re.MULTILINE)
 _GUIDE = re.compile(r"(?:readme|install)[\w.-]*", re.IGNORECASE)
 _EXPORT = re.compile(r"\bexport ([A-Z][A-Z0-9_]*)=")
 
@@ -77,6 +78,9 @@ def read_with_variables(
         if questions := list(_questions(unset, [], answers)):
             return Reading(None, questions)
         raise
+    if is_new and (blanks := _commented(project) - values.keys()):
+        values |= dict.fromkeys(sorted(blanks), "")
+        project = _read_leniently(read, values, unset)
     stand_ins = _stand_ins(read, project, values, unset, answers)
     if not is_new or answers.of(Flag.SAMPLES).get("") == KEEP:
         unset |= {name: True for name in stand_ins if name in unset}  # only the user knows which value the data needs
@@ -84,6 +88,11 @@ def read_with_variables(
         unset = {name: is_required for name, is_required in unset.items() if name not in stand_ins}
         project = read(values | stand_ins)
     return Reading(project, list(_questions(unset, _exported(project) if is_new else [], answers)))
+
+
+def _commented(project: Project) -> set[str]:
+    """The variables of `.env` that have only a comment, as in `URL= # optional`. Compose takes that for their value."""
+    return set(_ONLY_COMMENT.findall(decode(project.texts.get(project.dotenv, b""), "replace")))
 
 
 def _read(

@@ -1,0 +1,69 @@
+"""Keeps a project's ignored `.env` out of its images. The containers get the encrypted one at the same path.
+
+The line in `.dockerignore` is the only change that skep makes in a project, so it needs the user's word.
+"""
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from skep.installation.builds.leaks import private_files
+from skep.installation.projects.containers import find_containers, target_of
+from skep.installation.projects.draft import Draft
+from skep.installation.projects.images import context_of, copied_to, stage_of
+from skep.installation.projects.questions import ADD, SKIP, Answers, Flag, Question
+from skep.installation.projects.settings_secrets import secret_mounts
+from skep.model.folder import ENV_FILE
+from skep.specs.compose.reader import Stack
+
+
+@dataclass(frozen=True, slots=True)
+class CopiedDotenv:
+    """A build that copies the project's ignored `.env`. `targets` are its absolute paths in the image."""
+
+    service: str
+    ignore_file: Path
+    targets: tuple[str, ...]
+
+
+def copied_dotenvs(draft: Draft, stack: Stack) -> Iterator[CopiedDotenv]:
+    """The builds whose last stage gets the file. If only an earlier stage does, the build itself may read it."""
+    project = draft.project
+    for build in (build for build in stack.builds if build.service in project.services):
+        if project.dotenv != f"{context_of(project, build.service)}/{ENV_FILE}":
+            continue
+        targets = tuple(path for path in copied_to(stage_of(project, build.service), ENV_FILE) if path.startswith("/"))
+        for private in private_files(Path(draft.directory).parents[1], build) if targets else ():
+            ignore_file = Path(os.path.normpath(private.ignore_file))
+            is_leak = private.path == ENV_FILE and private.is_local_env and not private.is_wanted
+            if is_leak and ignore_file.is_relative_to(project.files.root) and not ignore_file.is_symlink():
+                yield CopiedDotenv(build.service, ignore_file, targets)
+
+
+def ignore_questions(draft: Draft, stack: Stack, answers: Answers) -> Iterator[Question]:
+    """The question whether skep may edit the project's `.dockerignore`."""
+    files = {draft.project.files.relative(str(one.ignore_file)) for one in copied_dotenvs(draft, stack)}
+    if files and not answers.of(Flag.DOCKERIGNORE):
+        text = (
+            f"git ignores {ENV_FILE}, but the image would get it, and every host can read an image. "
+            f"May skep add the line `{ENV_FILE}` to the project's {', '.join(sorted(files))}? "
+            "Skip if the build needs it."
+        )
+        yield Question(Flag.DOCKERIGNORE, text, (ADD, SKIP), likely=ADD)
+
+
+def take_dotenv_mounts(draft: Draft, stack: Stack, answers: Answers) -> None:
+    """Note the files to edit, and mount the stack's variables where a service would lose the project's."""
+    project = draft.project
+    for copied in copied_dotenvs(draft, stack) if answers.of(Flag.DOCKERIGNORE).get("") == ADD else ():
+        draft.ignore_files.add(copied.ignore_file)
+        for name, container in find_containers(project, answers).items():
+            is_env_file = any(source["path"] == project.dotenv for source in project.env_files.get(name, ()))
+            if container.builder != copied.service or is_env_file or not project.included:
+                continue
+            service = stack.project.section("services", name)
+            taken = {target_of(mount) for key in ("volumes", "secrets") for mount in service.get(key, ())}
+            for target in sorted(set(copied.targets) - taken):
+                mounts = secret_mounts(draft, name, project.dotenv, b"", target)
+                draft.own_section("services", name).setdefault("volumes", []).extend(mounts)
