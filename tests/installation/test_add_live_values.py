@@ -40,6 +40,11 @@ def test_a_debug_mode_has_a_value_for_production(name, value, new):
     [
         ("APP_URL", "http://localhost:1234", SITE),
         ("APP_URL", "", SITE),
+        ("APP_URL", "https://your-shop-domain.com", SITE),
+        ("APP_URL", SITE, None),
+        ("APP_URL", "https://mybakery.com", None),
+        ("ALLOWED_HOSTS", "example.com", "shop.example.org"),
+        ("ALLOWED_HOSTS", "", None),
         ("API_URL", "http://127.0.0.1:8000/api/", f"{SITE}/api/"),
         ("EVENTS_URL", "ws://localhost:6001", "wss://shop.example.org/ws"),
         ("WIKI_DOMAIN", "localhost", "shop.example.org"),

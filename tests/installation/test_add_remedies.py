@@ -219,6 +219,15 @@ def test_the_encrypted_dotenv_replaces_that_in_the_image(site, old, new, keys, t
     assert [secret["File"]["Name"] for secret in spec.get("Secrets", ())] == targets
 
 
+def test_a_dotenv_in_a_subfolder_gets_its_own_rule(site):
+    ignoring_dotenv({})
+    files = {"Dockerfile": DOCKERFILE, "docker/compose.yaml": "services: {web: {build: ..}}", "docker/.env": "A=1"}
+    assert "no build starts" not in site.added(files, "-c", "docker/compose.yaml", "--dockerignore", "add")
+    assert Path("../shop/.dockerignore").read_text() == "docker/.env\n"
+    [secret] = site.stack().contents.services[0].body["TaskTemplate"]["ContainerSpec"]["Secrets"]
+    assert secret["File"]["Name"] == "/app/docker/.env"
+
+
 def test_an_error_names_no_file_that_was_not_written(site):
     error = site.refused(compose("web: {image: a, volumes: ['nothing:/a']}"))
     assert "compose.yaml:1: services.web.volumes" in error

@@ -140,8 +140,8 @@ def _replacement_lines(draft: Draft) -> Iterator[str]:
     yield from (f"To see the login's {name}, run `{command}`." for name, command in draft.logins.items())
     if draft.live_values:
         yield f"Set for the live site: {', '.join(map('='.join, draft.live_values.items()))}"
-    for file in sorted(draft.ignore_files):
-        yield f"Added the line `.env` to {display_path(file)}. Commit that in the project."
+    for file, rule in sorted(draft.ignore_rules):
+        yield f"Added the line `{rule}` to {display_path(file)}. Commit that in the project."
     for name in draft.project.pinned:
         yield f"{name} runs {draft.project.services.section(name)['image']}, since the project names no version."
 

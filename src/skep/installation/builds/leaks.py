@@ -60,13 +60,13 @@ def _is_private(root: Path, path: str) -> bool:
     return bool(is_suspect) and not is_tracked(root, root / path)
 
 
-def leak_refusals(folder: Path, build: ServiceBuild, amended: Collection[Path] = ()) -> Iterator[str]:
+def leak_refusals(folder: Path, build: ServiceBuild, amended: Collection[tuple[Path, str]] = ()) -> Iterator[str]:
     """The reasons not to build: each `.env` that the user keeps from git, and that the image would get unasked.
 
-    `amended` are the `.dockerignore` files that are about to get the line `.env`.
+    `amended` are the `.dockerignore` files that are about to get a line, each with that line.
     """
     for private in private_files(folder, build):
-        is_settled = private.rule == ".env" and Path(os.path.normpath(private.ignore_file)) in amended
+        is_settled = (Path(os.path.normpath(private.ignore_file)), private.rule) in amended
         if private.is_local_env and not (private.is_wanted or is_settled):
             yield (
                 f"git ignores {private.rule}, but the image would get it, and every host can read an image. "

@@ -103,7 +103,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
     draft.warnings += (*stack_warnings(draft, stack, decisions), *blackout_warnings(stack, destination.neighbours))
     for build in stack.builds:
-        leaks = leak_refusals(Path(destination.directory).parents[1], build, draft.ignore_files)
+        leaks = leak_refusals(Path(destination.directory).parents[1], build, draft.ignore_rules)
         draft.warnings += (f"no build starts yet: {leak}" for leak in leaks)
     return Addition(draft, stack, _undumped_servers(decisions, stack.contents))
 

@@ -24,6 +24,7 @@ _LIKELY_NAME = re.compile(
 _OTHER_NAME = re.compile(r"MAIL|SMTP|LDAP|PROXY|UPSTREAM|SERVER_?NAME|(?<![A-Z])(?:DB|S3)_", re.IGNORECASE)
 _LIST_NAME = re.compile(r"(?:ALLOWED|TRUSTED|CORS)_(?:HOSTS|ORIGINS)$", re.IGNORECASE)
 _LIST_ITEM = re.compile(r"(?:https?://)?[\w.:\[\]-]+")
+_PLACEHOLDER = re.compile(r"(?:https?://)?(?:[\w-]+\.)*(?:example\.(?:com|org|net)|(?:your|my)[\w-]*domain\.\w+)/?")
 _PARTS = {
     ("_SCHEME", "http"): "https",
     ("_PROTOCOL_USESSL", "false"): "true",
@@ -45,7 +46,9 @@ class Addresses:
 
     def values(self, variables: Mapping[str, str]) -> dict[str, str]:
         """The new values of those of a service's variables that clearly mean the site."""
-        values = {name: new for name, value in variables.items() if (new := self._value(name, value))}
+        values = {
+            name: new for name, value in variables.items() if (new := self._value(name, value)) not in ("", value)
+        }
         starts = tuple(name.partition("_")[0] + "_" for name, value in values.items() if "://" not in value)
         for name, value in variables.items():
             for (end, old), new in _PARTS.items():
@@ -61,8 +64,9 @@ class Addresses:
                 yield name, owner
 
     def _value(self, name: str, value: str) -> str:
-        if not value:
-            return f"https://{self.domain}" if _OWN_NAME.fullmatch(name) else ""
+        if is_blank_address(name, value):
+            start = "https://" if "://" in value or not value else ""
+            return start + (self.domain if _OWN_NAME.fullmatch(name) else split_domain(self.domain)[0])
         if _LIST_NAME.search(name):
             return self._extended(value) if is_local_address(name, value) else ""
         if not (address := _address(name, value)):
@@ -86,6 +90,13 @@ class Addresses:
             return ""
         separator = " " if " " in value and "," not in value else ","
         return f"{value}{separator}{'https://' if '://' in value else ''}{host}"
+
+
+def is_blank_address(name: str, value: str) -> bool:
+    """Whether a variable for the site's address is empty, or has a placeholder such as `example.com`."""
+    if _OWN_NAME.fullmatch(name):
+        return not value or bool(_PLACEHOLDER.fullmatch(value))
+    return bool(_LIST_NAME.search(name) and _PLACEHOLDER.fullmatch(value))
 
 
 def find_addresses(decisions: Decisions) -> Addresses | None:

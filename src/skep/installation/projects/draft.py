@@ -106,7 +106,7 @@ class Draft:
     supplied: by service, the variables that only the stack gives it, as `generated.yaml` writes them.
     replaced: the names of the samples that have new values. logins: the command that shows each such login.
     live_values: the variables that have other values on a live site, with those.
-    ignore_files: the project's `.dockerignore` files that get the line `.env`.
+    ignore_rules: the project's `.dockerignore` files, each with a line that it gets.
     record: the facts for the next update, which `generated.yaml` holds too.
     copied_from: the original of each copy.
     warnings: the differences from the project that the reader of stacks cannot see.
@@ -128,7 +128,7 @@ class Draft:
         self.supplied = {service: dict(variables) for service, variables in earlier.items()}
         self.replaced: list[str] = []
         self.logins: dict[str, str] = {}
-        self.ignore_files: set[Path] = set()
+        self.ignore_rules: set[tuple[Path, str]] = set()
         self.live_values: dict[str, str] = {}
         self.record = AddRecord(_require_text(posixpath.relpath(project.files.root, directory)))
         self.warnings: list[str] = []

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from skep.installation.checkout import git_output
+from skep.installation.projects.addresses import is_blank_address
 from skep.installation.projects.development import is_for_developers
 from skep.installation.projects.draft import Draft, KeptSecret
 from skep.installation.projects.project import ProjectFiles
@@ -106,7 +107,7 @@ class SecretChanges:
             for name, value in theirs.items()
             if ours.get(name, value) != value and sample_mark(name, value).strip() not in marks
             if value or not is_password_variable(name, ours[name])
-            if not is_for_developers(name, value)
+            if not (is_for_developers(name, value) or is_blank_address(name, value))
         ]
         if differing:
             fact = f"the stack keeps its own {', '.join(differing)}, although {file} has other values"

@@ -4,6 +4,7 @@ The line in `.dockerignore` is the only change that skep makes in a project, so 
 """
 
 import os
+import posixpath
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,10 +21,11 @@ from skep.specs.compose.reader import Stack
 
 @dataclass(frozen=True, slots=True)
 class CopiedDotenv:
-    """A build that copies the project's ignored `.env`. `targets` are its absolute paths in the image."""
+    """A build that copies the project's ignored `.env`, from the path `rule` to the absolute paths `targets`."""
 
     service: str
     ignore_file: Path
+    rule: str
     targets: tuple[str, ...]
 
 
@@ -31,14 +33,13 @@ def copied_dotenvs(draft: Draft, stack: Stack) -> Iterator[CopiedDotenv]:
     """The builds whose last stage gets the file. If only an earlier stage does, the build itself may read it."""
     project = draft.project
     for build in (build for build in stack.builds if build.service in project.services):
-        if project.dotenv != f"{context_of(project, build.service)}/{ENV_FILE}":
-            continue
-        targets = tuple(path for path in copied_to(stage_of(project, build.service), ENV_FILE) if path.startswith("/"))
+        rule = posixpath.relpath(project.dotenv, context_of(project, build.service))
+        targets = tuple(path for path in copied_to(stage_of(project, build.service), rule) if path.startswith("/"))
         for private in private_files(Path(draft.directory).parents[1], build) if targets else ():
             ignore_file = Path(os.path.normpath(private.ignore_file))
-            is_leak = private.path == ENV_FILE and private.is_local_env and not private.is_wanted
+            is_leak = private.path == private.rule == rule and private.is_local_env and not private.is_wanted
             if is_leak and ignore_file.is_relative_to(project.files.root) and not ignore_file.is_symlink():
-                yield CopiedDotenv(build.service, ignore_file, targets)
+                yield CopiedDotenv(build.service, ignore_file, rule, targets)
 
 
 def ignore_questions(draft: Draft, stack: Stack, answers: Answers) -> Iterator[Question]:
@@ -47,7 +48,7 @@ def ignore_questions(draft: Draft, stack: Stack, answers: Answers) -> Iterator[Q
     if files and not answers.of(Flag.DOCKERIGNORE):
         text = (
             f"git ignores {ENV_FILE}, but the image would get it, and every host can read an image. "
-            f"May skep add the line `{ENV_FILE}` to the project's {', '.join(sorted(files))}? "
+            f"May skep add a line for it to the project's {', '.join(sorted(files))}? "
             "Skip if the build needs it."
         )
         yield Question(Flag.DOCKERIGNORE, text, (ADD, SKIP), likely=ADD)
@@ -57,7 +58,7 @@ def take_dotenv_mounts(draft: Draft, stack: Stack, answers: Answers) -> None:
     """Note the files to edit, and mount the stack's variables where a service would lose the project's."""
     project = draft.project
     for copied in copied_dotenvs(draft, stack) if answers.of(Flag.DOCKERIGNORE).get("") == ADD else ():
-        draft.ignore_files.add(copied.ignore_file)
+        draft.ignore_rules.add((copied.ignore_file, copied.rule))
         for name, container in find_containers(project, answers).items():
             is_env_file = any(source["path"] == project.dotenv for source in project.env_files.get(name, ()))
             if container.builder != copied.service or is_env_file or not project.included:

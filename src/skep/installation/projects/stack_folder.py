@@ -17,7 +17,7 @@ from skep.installation.projects.update import Update
 from skep.installation.secrets import Secrets, previous_files
 from skep.installation.stack_files import folder_files
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.folder import ENV_FILE, ENV_SECRET
+from skep.model.folder import ENV_SECRET
 from skep.planner.holds.notes import specs_of
 from skep.settings.load import read_document
 from skep.specs.compose.folder import read_folder
@@ -62,20 +62,20 @@ def write_draft(draft: Draft, secrets: Secrets) -> None:
             for path, content in draft.files().items():
                 (staged / path).parent.mkdir(parents=True, exist_ok=True)
                 write_atomically(staged / path, content, sync=True, mode=PUBLIC_MODE)
-            for file in sorted(draft.ignore_files):
-                _ignore_dotenv(file)
+            for file, rule in sorted(draft.ignore_rules):
+                _append_rule(file, rule)
             for name in missing:
                 secrets.put(name, draft.secrets[name])
             staged.rename(stacks / draft.name)
 
 
-def _ignore_dotenv(file: Path) -> None:
-    """Append the line `.env` to a `.dockerignore`, which may be missing. Raises a SkepError."""
+def _append_rule(file: Path, rule: str) -> None:
+    """Append a line to a `.dockerignore`, which may be missing. Raises a SkepError."""
     with writing(file):
         old = read_limited(file) if file.exists() else b""
         line_end = b"\r\n" if b"\r\n" in old else b"\n"
         with file.open("ab") as stream:
-            stream.write((line_end if old and not old.endswith(b"\n") else b"") + ENV_FILE.encode() + line_end)
+            stream.write((line_end if old and not old.endswith(b"\n") else b"") + rule.encode() + line_end)
 
 
 def _missing_secrets(draft: Draft, secrets: Secrets) -> list[str]:
