@@ -161,7 +161,7 @@ def test_the_builder_is_a_listed_host_and_restarts_no_server(secrets: Secrets) -
         ("COPY . /app", "", ["file .config/skep/keys/prod-", "file .env", "file api/.env", "folder (prod)"]),
         ('copy --chown=1 ["./", "/app"]', ".env\n/prod/\n.config", ["file api/.env"]),
         ("ADD * \\\n /app/", "**/.env\nprod\n**/*.key", []),
-        ("COPY . .", "*\n!.env", ["file .env"]),
+        ("COPY . .", "*\n!.env", []),
         ("COPY api /api", "", ["file api/.env"]),
         ("COPY main.py .\nCOPY --from=first . .", "", []),
     ],

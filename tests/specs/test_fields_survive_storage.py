@@ -17,6 +17,7 @@ import trustme
 from skep.model.defaults import DEFAULTS, Defaults
 from skep.model.json import JsonObject, RawJson
 from skep.model.maintenance import MaintenancePolicy, Work
+from skep.model.passwords import password_digest
 from skep.model.spec import (
     Device,
     ExtraHost,
@@ -51,6 +52,7 @@ SAMPLES: Mapping[object, tuple[object, ...]] = {
         "node.role==worker",
         *("10.0.0.1", "SIGINT", "CAP_KILL", "nofile", "node.labels.zone", "no-new-privileges", "@daily", "Asia/Tokyo"),
         "https://shop.example.org/health",
+        password_digest("correct horse battery"),
         trustme.CA().cert_pem.bytes().decode(),
     ),
     RawJson: (b'{"b":1e3,"a":[null]}',),

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.stack_objects import ClusterObject
 from skep.planner.doctor.public_traffic import traffic_findings
-from skep.planner.doctor.subnets import Usage
+from skep.planner.doctor.subnets import Usage, User
 from tests.planner.doctor.test_checks import NODE, network
 
 PUBLIC = ("192.88.99.1", "2a00:1::5")
@@ -18,7 +18,7 @@ UNUSED_MESH = replace(network("ingress"), spec={"Ingress": True})
     [
         (("10.0.0.1", "100.64.0.2", ""), [network("shop")], []),
         ((PUBLIC[0], "10.0.0.1"), [network("shop")], []),
-        (PUBLIC, [UNUSED_MESH], ["warning"]),
+        (PUBLIC, [UNUSED_MESH], ["ok"]),
         (PUBLIC, [network("shop"), network("proxy", encrypted="")], ["warning"]),
         (PUBLIC, [UNUSED_MESH, network("proxy", encrypted="")], ["ok"]),
     ],
@@ -27,4 +27,5 @@ def test_several_public_addresses_warn_until_all_is_encrypted(
     addresses: tuple[str, ...], networks: list[ClusterObject], results: list[str]
 ) -> None:
     nodes = [replace(NODE, addr=address, manager_addr="") for address in addresses]
-    assert [finding.result for finding in traffic_findings(nodes, Usage(networks, {}, [], []))] == results
+    usage = Usage(networks, {"web": User(frozenset({"shop", "proxy"}), True, 1)}, [], [])
+    assert [finding.result for finding in traffic_findings(nodes, usage)] == results

@@ -58,10 +58,10 @@ class Application(Database):
         self.db["environment"] = {**self.db.get("environment", {}), **POSTGRES_VARIABLES}
         self.db["x-skep"] = {"database": "postgres", **more}
 
-    async def open(self) -> None:
+    async def open(self, *losses: str) -> None:
         if {"data", "uploads"} <= self.file["volumes"].keys() and not self.labelled(DATA):
             await self.pin_apart(DATA, UPLOADS)
-        await self.send()
+        await self.send(losses=losses)
         await self.sim.converged(200)
         await self.sim.clock.sleep(3)
 

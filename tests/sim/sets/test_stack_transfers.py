@@ -201,7 +201,7 @@ async def test_a_restore_needs_force_and_names_each_difference(app: Application)
     app.restic.write(app.home(UPLOADS).host, "shop_old", "a file")
     await app.do(BACKUP)
     app.web |= {"image": "web:2", "volumes": ["uploads:/up", "new:/more"]}
-    await app.open()
+    await app.open("shop_old")
     with pytest.raises(RefusedError, match=r"is replaced by that of.*--yes"):
         await app.start(RESTORE)
     await app.start(RESTORE, force=True)

@@ -11,10 +11,10 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.model.engine import ClusterKind
 from skep.model.overview import ProblemView
-from skep.model.spec import Kind, WorkloadSpec
+from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.stacks.private_ports import private_port_problems, private_ports_of
 from skep.ports import Clock
-from skep.store.documents import spec_of
+from skep.store.documents import SpecDocument, spec_of
 
 OPEN_PORTS = "the search for open ports"
 """The name of this work."""
@@ -43,7 +43,11 @@ class OpenPorts:
         self._clock = clock
         self._publish = publish
         self.alarm = Alarm(clock)
-        catalog.listeners.append(self.alarm.ring)
+        catalog.listeners.append(self._follow)
+
+    def _follow(self, key: Key, document: SpecDocument | None) -> None:
+        if key.kind is not Kind.WORKLOAD or (document and document.owner):
+            self.alarm.ring()
 
     async def step(self) -> float:
         """Update the problems, and return the wall time of the next search."""
