@@ -155,3 +155,60 @@ def test_the_advised_line_gets_a_generated_key(site):
     line = site.refused(BUILT | {"settings.py": 'SECRET_KEY = "abc"\n'}).split("`")[1]
     site.added({"settings.py": f"{line}\n"}, "--samples", "replace")
     assert len(site.service()["environment"]["SECRET_KEY"]) == 64
+
+
+def test_the_address_of_a_frontend_elsewhere_is_asked_for(site):
+    files = compose("web: {build: ., ports: ['81:80']}")
+    files |= {".env": "FRONTEND_DOMAIN=http://localhost:3000\nHOOK_URL=http://localhost:9\n"}
+    assert "--env FRONTEND_DOMAIN=VALUE" in site.refused(files, *DOMAIN)
+    warnings = site.added({}, *DOMAIN, "--env", "FRONTEND_DOMAIN=https://ui.example.org")
+    assert site.service()["environment"]["FRONTEND_DOMAIN"] == "https://ui.example.org"
+    assert "must replace localhost in HOOK_URL" in warnings
+
+
+def test_a_local_default_in_code_gets_the_domain_and_its_websockets_a_path(site):
+    files = compose("web: {build: ., ports: ['80:8000']}, cable: {build: ., ports: ['28080:28080']}")
+    code = 'ENV.fetch("URL_HOST") { "localhost:80" }\nENV.fetch("CABLE_URL", "ws://localhost:28080")\n'
+    flags = (*DOMAIN, "--service", "web")
+    assert "--publish cable:28080=/cable" in site.refused(files | {"config/application.rb": code}, *flags)
+    site.added({}, *flags, "--publish", "cable:28080=/cable")
+    assert site.service()["environment"]["URL_HOST"] == "shop.example.org"
+    assert site.service()["environment"]["CABLE_URL"] == "wss://shop.example.org/cable"
+
+
+@pytest.mark.parametrize("keys", ["expose: [8000]", "ports: ['8000:8000']"])
+def test_the_likely_service_is_the_web_server_in_front(site, keys):
+    files = compose(f"web: {{build: ., {keys}}}, front: {{image: nginx, ports: ['1337:80'], depends_on: [web]}}")
+    assert "--service front" in site.refused(files, *DOMAIN).splitlines()[-1]
+
+
+GEMFILE = {"Gemfile": '  gem "web-console"\n'}
+SCRIPT = {"run.py": "app.run(host='0.0.0.0', debug=True)\n"}
+
+
+@pytest.mark.parametrize(
+    ("keys", "files", "flags"),
+    [
+        ("command: python manage.py runserver_plus", {}, ()),
+        ("command: python -u run.py", SCRIPT, ()),
+        ("command: bin/rails server", GEMFILE, ()),
+        ("command: rails s -e development, environment: [RAILS_ENV=production]", GEMFILE, ()),
+        ("command: npm start, ports: ['9229:9229']", {}, ("--publish", "web:9229=open")),
+        ("command: node --inspect=0.0.0.0:7000 a.js, ports: ['7000:7000']", {}, DOMAIN),
+    ],
+)
+def test_a_debugger_goes_online_only_at_the_users_word(site, keys, files, flags):
+    assert "pass --samples DEBUG=keep" in site.refused(compose(f"web: {{build: ., {keys}}}") | files, *flags)
+    site.added({}, *flags, "--samples", "DEBUG=keep")
+
+
+@pytest.mark.parametrize(
+    ("keys", "files"),
+    [
+        ("command: gunicorn run:app", SCRIPT),
+        ("command: rails s, environment: [RAILS_ENV=development]", GEMFILE),
+        ("command: node --inspect=0.0.0.0:9229 a.js, ports: ['9229:9229']", {}),
+    ],
+)
+def test_a_debugger_that_nobody_reaches_is_no_obstacle(site, keys, files):
+    assert site.add(compose(f"web: {{build: ., {keys}}}") | files, "--publish", "closed").code == 0

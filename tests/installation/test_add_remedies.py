@@ -232,3 +232,37 @@ def test_an_error_names_no_file_that_was_not_written(site):
     error = site.refused(compose("web: {image: a, volumes: ['nothing:/a']}"))
     assert "compose.yaml:1: services.web.volumes" in error
     assert "stacks/" not in error
+
+
+@pytest.mark.parametrize(("copied", "targets"), [("/src/ /opt/", ["/opt/.env"]), ("/src/bin /opt/", [])])
+def test_a_dotenv_is_followed_through_the_stages(site, copied, targets):
+    files = ignoring_dotenv(compose(WEB)) | {"Dockerfile": f"FROM a AS b\nCOPY . /src\nFROM a\nCOPY --from=b {copied}"}
+    assert "--dockerignore add`" in site.refused(files)
+    assert "no build starts" not in site.added({}, "--dockerignore", "add")
+    spec = site.stack().contents.services[0].body["TaskTemplate"]["ContainerSpec"]
+    assert [secret["File"]["Name"] for secret in spec.get("Secrets", ())] == targets
+
+
+def test_no_answer_is_suggested_for_a_dotenv_that_a_bundler_reads(site):
+    assert "--dockerignore ADD_OR_SKIP" in site.refused(ignoring_dotenv(compose(WEB)) | {".env": "VITE_API=/api"})
+
+
+def test_a_folder_of_data_inside_another_stays_visible_in_both(site):
+    site.added(compose("web: {image: a, volumes: ['./data:/data', './data/img:/img']}"))
+    mounts = {mount["target"]: mount["source"] for mount in site.service()["volumes"]}
+    assert mounts == {"/data": "path.data", "/img": "path.data.img", "/data/img": "path.data.img"}
+    assert_quiet_update(site)
+
+
+def test_an_update_hides_no_data_under_a_nested_folder(site):
+    site.added(compose("web: {image: a, volumes: ['./data:/data']}"))
+    Path("../shop/compose.yaml").write_text("services: {web: {image: a, volumes: ['./data:/data', './data/img:/img']}}")
+    result = run_skep("add", "shop", "--update")
+    assert result.code == 1, result.err
+    assert "which hides that folder of shop_path.data" in result.err
+    assert '`"./data/img:/data/img"`' in result.err
+    own = Path("stacks/shop/compose.yaml")
+    own.write_text(
+        own.read_text() + "services: {web: {volumes: ['./data/img:/data/img']}}\nvolumes: {path.data.img: {}}\n"
+    )
+    assert run_skep("add", "shop", "--update").code == 0

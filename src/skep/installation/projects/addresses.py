@@ -21,6 +21,8 @@ _OWN_NAME = re.compile(
 _LIKELY_NAME = re.compile(
     r"(?:^|_)(?:(?:APP|SITE|BASE|PUBLIC|ROOT|EXTERNAL|FRONTEND)_?URL|DOMAIN|ORIGIN|FQDN)$", re.IGNORECASE
 )
+_FRONTEND_NAME = re.compile(r"(?:^|_)(?:FRONT(?:END)?|CLIENT|WEB|UI)_(?:URL|DOMAIN|ORIGIN|HOST)$", re.IGNORECASE)
+"""Such a variable has an address for links in mails, or for redirects."""
 _OTHER_NAME = re.compile(r"MAIL|SMTP|LDAP|PROXY|UPSTREAM|SERVER_?NAME|(?<![A-Z])(?:DB|S3)_", re.IGNORECASE)
 _LIST_NAME = re.compile(r"(?:ALLOWED|TRUSTED|CORS)_(?:HOSTS|ORIGINS)$", re.IGNORECASE)
 _LIST_ITEM = re.compile(r"(?:https?://)?[\w.:\[\]-]+")
@@ -57,11 +59,19 @@ class Addresses:
         return values
 
     def unreachable(self, variables: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-        """Each variable that means a service without a domain, and that service."""
+        """Each variable that means a service without a domain, and that service. For another site, it is ""."""
         for name, value in variables.items():
-            owner = self.owners.get(address["port"]) if (address := _address(name, value)) else None
-            if owner and owner not in self.domains and not _LIST_NAME.search(name):
+            if not (address := _address(name, value)) or _LIST_NAME.search(name) or self._value(name, value):
+                continue
+            if (owner := self.owners.get(address["port"], "")) or _FRONTEND_NAME.search(name):
                 yield name, owner
+
+    def doubtful(self, variables: Mapping[str, str]) -> list[str]:
+        """The variables with a local address of the web, which neither get a new value nor raise a question."""
+        known = {*self.values(variables), *dict(self.unreachable(variables))}
+        return [
+            name for name, value in variables.items() if name not in known and "://" in value and _address(name, value)
+        ]
 
     def _value(self, name: str, value: str) -> str:
         if is_blank_address(name, value):

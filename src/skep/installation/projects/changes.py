@@ -62,18 +62,31 @@ def require_same_volumes(before: Stack, after: Stack, own_file: str) -> None:
     old = list(_mounts(before))
     services = after.project.section("services")
     known = {mount.name for mount in old}
-    refusals = []
+    refusals: list[str] = []
     for new in _mounts(after):
         same_folder = [mount for mount in old if mount.target == new.target]
         earlier = [mount for mount in same_folder if mount.service == new.service]
         if not earlier and new.name not in known:  # the service may have a new name too
             earlier = [mount for mount in same_folder if mount.service not in services]
+        if not earlier and new.file != own_file:
+            refusals += (_covering_refusal(mount, new, own_file) for mount in old if _covers(new, mount))
         if not earlier or earlier[0].name == new.name:
             continue
         if own_file != (new.name_file if earlier[0].key == new.key else new.file):
             refusals.append(_refusal(earlier[0], new, own_file))
     if refusals:
         raise RefusedError("\n".join([*refusals, "Nothing was written. Edit that file, and run the command again."]))
+
+
+def _covers(new: _Mount, old: _Mount) -> bool:
+    """Whether the volume of a path would cover the folder that this path has had inside another path's volume."""
+    is_inside = new.source.startswith(f"{old.source}/") and new.target.startswith(f"{old.target}/")
+    return new.service == old.service and is_inside
+
+
+def _covering_refusal(old: _Mount, new: _Mount, own_file: str) -> str:
+    loss = f"{new.service} would get the empty volume {new.name} at {new.target}, which hides that folder of {old.name}"
+    return f"{loss}. If it has no data, or you have saved it, edit {own_file}: add {_choice(new, needs_mount=True)}"
 
 
 def _refusal(old: _Mount, new: _Mount, own_file: str) -> str:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
-from skep.installation.projects.development import development_warnings, refuse_fixed_settings
+from skep.installation.projects.development import development_warnings, fixed_settings, open_debuggers, refuse_unsafe
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
 from skep.installation.projects.inherited_checks import check_questions, check_warnings, take_checks
@@ -100,10 +100,12 @@ def decide(
     if not project.services:
         raise RefusedError(f"the project has no active service. For profiles, set COMPOSE_PROFILES in its {ENV_FILE}")
     if stored is None:
-        refuse_fixed_settings(project, given)
+        refuse_unsafe(fixed_settings(project), given)
     decisions = _decide_about(project, answers, given, stored, defaults, questions)
     if isinstance(decisions, list):
         return decisions
+    if stored is None:
+        refuse_unsafe(open_debuggers(project, decisions.answers), given)
     warnings = [f"the project no longer has {name}" for name in gone]
     if not named:
         warnings += (f"{name} is left out, since no -c names it" for name in override_files(files.names))

@@ -12,7 +12,7 @@ from skep.installation.projects.images import stage_of
 from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import CLOSED, Answers, Flag
-from skep.installation.projects.routing import LOOP_RISK, Route, find_listeners
+from skep.installation.projects.routing import LOOP_RISK, WEB_SERVER, Route, find_listeners
 from skep.model.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
 from skep.model.json import JsonObject
 from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
@@ -25,7 +25,6 @@ from skep.specs.compose.report import Report
 
 _DOCKER_HOST = "host.docker.internal"
 _GIVEN_NETWORKS = (PROXY_NETWORK, *BUILTIN_NETWORKS)
-_WEB_SERVER = re.compile(r"(?:^|/)(?:nginx|caddy|httpd|haproxy|openresty)[^/]*$")
 _RULE_LABEL = re.compile(r"traefik\.http\.routers\..+\.rule", re.IGNORECASE)
 _RULE_PATH = re.compile(r"Path(?:Prefix)?\(`(/[\w./-]+)`")
 
@@ -102,7 +101,7 @@ def _proxy_warnings(project: Project, route: Route, answers: Answers) -> Iterato
 def _listener_warnings(project: Project, answers: Answers) -> Iterator[str]:
     """The further services that a proxy has served, such as one for WebSockets beside the application."""
     containers = find_containers(project, Answers())
-    if any(_WEB_SERVER.search(containers[name].image) for name in answers.routes):
+    if any(WEB_SERVER.search(containers[name].image) for name in answers.routes):
         return  # it passes their requests on
     offers: dict[str, str] = {}
     for listener in find_listeners(project):

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
-from skep.installation.dockerfile import DOCKERFILE, Stage, read_stage
+from skep.installation.dockerfile import DOCKERFILE, Stage, read_stage, read_stages
 from skep.installation.projects.project import Project, ProjectFiles, escaped
 from skep.model.databases import is_within
 from skep.model.user_text import decode
@@ -16,6 +16,11 @@ CODE_FILE = re.compile(r".*\.(?:py|[cm]?[jt]sx?|rb|ru|php|go|rs|java|jar|cs|exs?
 """The name or the pattern of a file that is likely to be part of a program."""
 _SETTINGS_CODE = re.compile(
     r"(?:^|/)(?:settings|config|app|main|server|auth|env)(?:/[^/]+)?\.(?:py|[cm]?[jt]s|rb|php)$"
+)
+_NOT_LIVE = re.compile(r"(?<![a-z])(?:tests?|testing|dev|development|local|examples?|docs?)(?![a-z])")
+_FALLBACK = re.compile(
+    r"""(?:(?:environ\.get|getenv|\benv(?:\.str)?|\bconfig|ENV\.fetch)\(\s*["']|process\.env\.)(?P<name>[A-Z_]++)"""
+    r"""["']?(?:,\s*(?:default=)?|\)?\s*(?:or|\|\||\?\?)\s*|\)\s*\{\s*)["'](?P<value>[^"'\n]++)["']"""
 )
 _DOCKERFILE_NAME = re.compile(r"(?:.+[._-])?(?:docker|container)file(?:[._-](?!.*(?:ignore|ya?ml)$).+)?", re.IGNORECASE)
 
@@ -58,8 +63,11 @@ def stage_of(project: Project, service: str) -> Stage:
     """The stage that a service runs. It is empty without a `build`, or without a Dockerfile in the project."""
     if not (build := project.builds.get(service)):
         return Stage()
-    text = build.get("dockerfile_inline") or text_of(project, dockerfile_of(project, service))
-    return read_stage(text, build.get("target", ""), build.get("args"))
+    return read_stage(_dockerfile_text(project, service), build.get("target", ""), build.get("args"))
+
+
+def _dockerfile_text(project: Project, service: str) -> str:
+    return project.builds[service].get("dockerfile_inline") or text_of(project, dockerfile_of(project, service))
 
 
 def settings_code(project: Project, service: str) -> dict[str, str]:
@@ -69,15 +77,43 @@ def settings_code(project: Project, service: str) -> dict[str, str]:
     return {name: text_of(project, file) for name, file in names.items() if _SETTINGS_CODE.search(name)}
 
 
-def copied_to(stage: Stage, file: str) -> Iterator[str]:
-    """The places in the image of a file of the context. They are relative if the working folder is unknown."""
-    for copy in (copy for copy in stage.copies if not copy.origin):
+def is_live(path: str) -> bool:
+    """Whether a file's path does not suggest tests, development or a manual."""
+    return not _NOT_LIVE.search(path)
+
+
+def fallbacks_in(code: str) -> dict[str, str]:
+    """The variables with a default in a program's text, as in `os.environ.get("SECRET_KEY") or "dev"`."""
+    return {match["name"]: match["value"] for match in _FALLBACK.finditer(code)}
+
+
+def copied_to(stage: Stage, file: str, origin: str = "") -> Iterator[str]:
+    """The places in the image of a file of the context, or of the stage `origin`.
+
+    They are relative if the working folder is unknown.
+    """
+    for copy in (copy for copy in stage.copies if copy.origin == origin):
         for source in copy.sources:
             if source == "." or file.startswith(f"{source}/"):
                 yield posixpath.normpath(posixpath.join(copy.target, posixpath.relpath(file, source)))
             elif fnmatchcase(file, source):
                 is_folder = copy.target.endswith("/")
                 yield posixpath.normpath(copy.target + posixpath.basename(file)) if is_folder else copy.target
+
+
+def places_in_image(project: Project, service: str, file: str) -> list[str]:
+    """The places of a file of the context in a built image, which it may reach through earlier stages."""
+    held = {"": {file}}
+
+    def places(stage: Stage) -> set[str]:
+        return {
+            new for origin, paths in held.items() for old in paths for new in copied_to(stage, old.lstrip("/"), origin)
+        }
+
+    stages = read_stages(_dockerfile_text(project, service), project.builds[service].get("args"))
+    for number, (name, stage) in enumerate(stages.items()):
+        held |= dict.fromkeys((name, str(number)), places(stage))
+    return sorted(places(stage_of(project, service)))
 
 
 def code_folders(stage: Stage) -> list[str]:

@@ -4,25 +4,20 @@ A value goes where `skep env set` would put it. If the project has no variable f
 Updates change neither place.
 """
 
-import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from skep.installation.projects.addresses import find_addresses
-from skep.installation.projects.containers import find_containers, runs_server
+from skep.installation.projects.addresses import Addresses, find_addresses
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.development import production_values
 from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
 from skep.installation.projects.kept_secrets import env_text
-from skep.installation.projects.project import Project
-from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import Flag, Question
-from skep.installation.projects.supplied import variables_in_image
+from skep.installation.projects.seen_variables import mounted_variables, seen_variables
 from skep.installation.projects.trial import read_draft
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
-from skep.model.user_text import decode
 from skep.specs.compose.reader import Stack
 
 _ENVIRONMENT = "environment"
@@ -34,12 +29,17 @@ _Place = tuple[str, ...]
 
 
 def address_questions(decisions: Decisions) -> Iterator[Question]:
-    """A question for each variable whose `localhost` means a service without a domain."""
+    """A question for each variable whose `localhost` means a service without a domain, or another site."""
     if not (addresses := find_addresses(decisions)):
         return
     owners = {name: owner for _, variables in _variables(decisions) for name, owner in addresses.unreachable(variables)}
     for name in (name for name in owners if name not in decisions.answers.variables):
-        text = f"{name} leads to {owners[name]} at localhost, but no domain leads there. What is its value on the site?"
+        fact = (
+            f"{owners[name]} at localhost, but no domain leads there"
+            if owners[name]
+            else "localhost, outside the stack"
+        )
+        text = f"{name} leads to {fact}. What is its value on the site?"
         yield Question(Flag.ENV, text, ("VALUE",), name)
 
 
@@ -52,6 +52,9 @@ def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> 
         values = production_values(variables)
         if addresses:
             values |= addresses.values(variables) | {name: own[name] for name, _ in addresses.unreachable(variables)}
+        if place[1] == _ENVIRONMENT:  # an answer reaches no file in an image
+            written = draft.project.services.section(*place)
+            values |= {name: own[name] for name in own if name in variables and name not in written}
         for name, value in values.items():
             secrets, source = _source(draft, place[0], name)
             if name in own:
@@ -60,11 +63,26 @@ def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> 
                 wanted[place, name] = value
                 draft.live_values[name] = value
                 _set_in_secrets(draft, secrets if place[1] == _ENVIRONMENT else (), source, value)
+    if addresses:
+        draft.warnings += _hidden_address_warnings(decisions, addresses)
     present = dict(_stack_variables(read_draft(draft, defaults))) if wanted else {}
     for (place, name), value in wanted.items():
-        is_in_file = place[1] == _ENVIRONMENT and name in _mounted(draft.project, place[0])
+        is_in_file = place[1] == _ENVIRONMENT and name in mounted_variables(draft.project, place[0])
         if present.get(place, {}).get(name, value if is_in_file else None) != value:
             draft.own_section("services", *place)[name] = f"${{{name}}}" if name in own else value
+
+
+def _hidden_address_warnings(decisions: Decisions, addresses: Addresses) -> Iterator[str]:
+    """The warning about `localhost` in a program's own files. The reader of stacks sees only `environment`."""
+    services = decisions.project.services
+    names = {
+        name
+        for (service, *_), variables in _variables(decisions)
+        for name in addresses.doubtful(variables)
+        if name not in services.section(service, _ENVIRONMENT) and name not in decisions.answers.variables
+    }
+    if names:
+        yield f"check whether the domain must replace localhost in {', '.join(sorted(names))}"
 
 
 def _source(draft: Draft, service: str, name: str) -> tuple[list[str], str]:
@@ -84,13 +102,6 @@ def _set_in_secrets(draft: Draft, secrets: Iterable[str], name: str, value: str)
         draft.origins.setdefault(secret, PASSWORDS_ORIGIN)
 
 
-def _mounted(project: Project, service: str) -> dict[str, str]:
-    """The variables of the project's `.env`, if a service mounts that file or its folder. Many programs read it."""
-    sources = {mount.get("source") for mount in project.services[service].get("volumes", ())}
-    is_mounted = not sources.isdisjoint((project.dotenv, posixpath.dirname(project.dotenv)))
-    return variables_in(decode(project.texts.get(project.dotenv, b""), "replace")) if is_mounted else {}
-
-
 def _stack_variables(stack: Stack) -> Iterator[tuple[_Place, Mapping[str, str]]]:
     for name, service in stack.project.section("services").items():
         yield (name, _ENVIRONMENT), service.section(_ENVIRONMENT)
@@ -102,11 +113,7 @@ def _stack_variables(stack: Stack) -> Iterator[tuple[_Place, Mapping[str, str]]]
 def _variables(decisions: Decisions) -> Iterator[tuple[_Place, Mapping[str, str]]]:
     """The variables of each application, and the arguments of its build."""
     project = decisions.project
-    for name, container in find_containers(project, decisions.answers).items():
-        if not runs_server(project, name):
-            yield (
-                (name, _ENVIRONMENT),
-                variables_in_image(project, container) | _mounted(project, name) | container.variables,
-            )
-            arguments = project.builds.get(name, {}).get("args", {})
-            yield (name, *_ARGUMENTS), {key: value for key, value in arguments.items() if value is not None}
+    for name, variables in seen_variables(project, decisions.answers):
+        yield (name, _ENVIRONMENT), variables
+        arguments = project.builds.get(name, {}).get("args", {})
+        yield (name, *_ARGUMENTS), {key: value for key, value in arguments.items() if value is not None}

@@ -12,11 +12,16 @@ from pathlib import Path
 from skep.installation.builds.leaks import private_files
 from skep.installation.projects.containers import find_containers, target_of
 from skep.installation.projects.draft import Draft
-from skep.installation.projects.images import context_of, copied_to, stage_of
+from skep.installation.projects.images import context_of, places_in_image
+from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import ADD, SKIP, Answers, Flag, Question
 from skep.installation.projects.settings_secrets import secret_mounts
 from skep.model.folder import ENV_FILE
+from skep.model.user_text import decode
 from skep.specs.compose.reader import Stack
+
+_BUILT_IN = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
+"""A bundler writes such variables into the pages, so its build would silently miss the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +35,12 @@ class CopiedDotenv:
 
 
 def copied_dotenvs(draft: Draft, stack: Stack) -> Iterator[CopiedDotenv]:
-    """The builds whose last stage gets the file. If only an earlier stage does, the build itself may read it."""
+    """The builds that get the file in any stage."""
     project = draft.project
     for build in (build for build in stack.builds if build.service in project.services):
         rule = posixpath.relpath(project.dotenv, context_of(project, build.service))
-        targets = tuple(path for path in copied_to(stage_of(project, build.service), rule) if path.startswith("/"))
-        for private in private_files(Path(draft.directory).parents[1], build) if targets else ():
+        targets = tuple(path for path in places_in_image(project, build.service, rule) if path.startswith("/"))
+        for private in private_files(Path(draft.directory).parents[1], build):
             ignore_file = Path(os.path.normpath(private.ignore_file))
             is_leak = private.path == private.rule == rule and private.is_local_env and not private.is_wanted
             if is_leak and ignore_file.is_relative_to(project.files.root) and not ignore_file.is_symlink():
@@ -51,7 +56,9 @@ def ignore_questions(draft: Draft, stack: Stack, answers: Answers) -> Iterator[Q
             f"May skep add a line for it to the project's {', '.join(sorted(files))}? "
             "Skip if the build needs it."
         )
-        yield Question(Flag.DOCKERIGNORE, text, (ADD, SKIP), likely=ADD)
+        dotenv = decode(draft.project.texts.get(draft.project.dotenv, b""), "replace")
+        is_built_in = any(name.startswith(_BUILT_IN) for name in variables_in(dotenv))
+        yield Question(Flag.DOCKERIGNORE, text, (ADD, SKIP), likely="" if is_built_in else ADD)
 
 
 def take_dotenv_mounts(draft: Draft, stack: Stack, answers: Answers) -> None:

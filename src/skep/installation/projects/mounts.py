@@ -4,7 +4,7 @@ import errno
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.installation.projects.containers import SYSTEM_FOLDERS, Container, find_containers, source_of, target_of
@@ -164,6 +164,7 @@ def take_mounts(draft: Draft, answers: Answers) -> None:
         kept = [mount for mount in kept if not _shields_packages(mount, containers[name])]
         corrected = [entry for mount in kept for entry in _corrected(draft, name, mount, answers)]
         new = [_added_entry(draft, source, target) for target, source in sorted(added.items())]
+        new += _nested_entries(draft, kept, answers, taken=added)
         if corrected != [_entry(draft, mount) for mount in mounts]:
             draft.section("services", name)["volumes"] = Override([*corrected, *new])
         elif new:
@@ -171,6 +172,20 @@ def take_mounts(draft: Draft, answers: Answers) -> None:
     for name, service in draft.project.document.section("disabled").items():
         if name not in draft.project.turned_off and any(RELATIVE in mount for mount in service.get("volumes", ())):
             draft.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
+
+
+def _nested_entries(draft: Draft, mounts: Sequence[Section], answers: Answers, taken: Iterable[str]) -> list[str]:
+    """The mounts that show a service the volumes of paths inside its own, as in `./data/images` inside `./data`."""
+    project = draft.project
+    data = [*answers.empty_folders, *(path for path, kind in answers.mounts.items() if kind is MountKind.DATA)]
+    targets = {*taken, *map(target_of, mounts)}
+    entries = {}
+    for mount in (mount for mount in mounts if RELATIVE in mount):
+        outer = project.files.relative(mount["source"])
+        for inner in sorted(path for path in data if outer in data and path.startswith(f"{outer}/")):
+            if (target := posixpath.join(target_of(mount), posixpath.relpath(inner, outer))) not in targets:
+                entries[target] = _added_entry(draft, f"./{inner}", target) + (":ro" if mount.get("read_only") else "")
+    return list(entries.values())
 
 
 def _is_replaced(draft: Draft, service: str, mount: Section, added: Mapping[str, str]) -> bool:

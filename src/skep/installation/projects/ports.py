@@ -3,6 +3,7 @@
 A project publishes ports for its developer: tools, debuggers and mail catchers. A Swarm opens each to everybody.
 """
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
@@ -12,6 +13,7 @@ from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import ASK, CLOSED, OPEN, Answers, Flag, Question, require_subjects
 from skep.installation.projects.routing import MAIL_PORTS, NOT_HTTP, Route
+from skep.installation.projects.seen_variables import seen_variables
 from skep.model.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.domains import split_domain
@@ -74,17 +76,35 @@ def publish_questions(project: Project, answers: Answers, defaults: Defaults) ->
     undecided = [subject for subject in entries if subject not in replies and subject not in answers.present]
     if replies.get("") == CLOSED:
         return
-    if len(undecided) > 1 and not replies.get(""):
-        text = f"The project would open these ports to everybody: {', '.join(undecided)}. Close all, or ask for each?"
+    paths = {subject: path for subject in undecided if (path := _likely_path(project, entries[subject], answers))}
+    others = [subject for subject in undecided if subject not in paths]
+    if len(others) > 1 and not replies.get(""):
+        yield from (_port_question(entries[subject], answers, path) for subject, path in paths.items())
+        text = f"The project would open these ports to everybody: {', '.join(others)}. Close all, or ask for each?"
         yield Question(Flag.PUBLISH, text, (CLOSED, ASK), likely=CLOSED)
-        return
-    for entry in (entries[subject] for subject in undecided):
-        text = f"The project would open the port {entry.subject} to everybody. Is it closed, or open?"
-        choices: tuple[str, ...] = (CLOSED, OPEN)
-        if _may_have_path(entry, answers):
-            text += f" A path serves it at {split_domain(answers.domain)[0]}{_PATH} instead."
-            choices += (_PATH,)
-        yield Question(Flag.PUBLISH, text, choices, entry.subject, likely=CLOSED)
+    else:
+        yield from (_port_question(entries[subject], answers, paths.get(subject, "")) for subject in undecided)
+
+
+def _port_question(entry: _Entry, answers: Answers, likely_path: str) -> Question:
+    text = f"The project would open the port {entry.subject} to everybody. Is it closed, or open?"
+    choices: tuple[str, ...] = (CLOSED, OPEN)
+    if _may_have_path(entry, answers):
+        text += f" A path serves it at {split_domain(answers.domain)[0]}{_PATH} instead."
+        choices += (_PATH,)
+    if likely_path:
+        text += f" The application sends browsers there, so it likely needs one, such as {likely_path}."
+    return Question(Flag.PUBLISH, text, choices, entry.subject, likely=likely_path or CLOSED)
+
+
+def _likely_path(project: Project, entry: _Entry, answers: Answers) -> str:
+    """The path for a port to which the domain's application sends browsers for WebSockets, or ""."""
+    if not _may_have_path(entry, answers):
+        return ""
+    address = re.compile(rf"wss?://(?:localhost|127\.0\.0\.1):{entry.ports[0]['published']}(/[\w.~-]+)?(?:/.*)?")
+    seen = (variables for name, variables in seen_variables(project, answers) if name in answers.routes)
+    found = (match for variables in seen for value in variables.values() if (match := address.fullmatch(value)))
+    return next((match[1] or f"/{entry.service}" for match in found), "")
 
 
 def _may_have_path(entry: _Entry, answers: Answers) -> bool:

@@ -26,6 +26,7 @@ _TOOLS_AND_PROXIES = re.compile(
     r"|rabbitmq|pgbouncer|watchtower|certbot|traefik|nginx-proxy|.*socket-proxy|.*[-_]exporter"
 )
 """Images that seldom are the application. nginx and Caddy often serve its files, so they count as candidates."""
+WEB_SERVER = re.compile(r"(?:^|/)(?:nginx|caddy|httpd|haproxy|openresty)[^/]*$")
 _PORT_LABEL = re.compile(r"traefik\.(?:http\.services\..+\.loadbalancer\.server\.)?port", re.IGNORECASE)
 _SCHEME_LABEL = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.server\.scheme", re.IGNORECASE)
 _STICKY_LABEL = re.compile(r"traefik\.http\.services\.[^.]+\.loadbalancer\.sticky(?:\.cookie)?(\..+)?", re.IGNORECASE)
@@ -49,7 +50,8 @@ class Listener:
     ports: those that the Compose files name. image_ports: those of its Dockerfile or its `PORT`, which a worker shares.
     is_auxiliary: it is a database, a tool or a proxy.
     ends_https: it publishes both 80 and 443, like a project's own Caddy. It is likely to redirect HTTP to HTTPS.
-    has_web_port: it publishes one of them.
+    has_web_port: it publishes one of them. is_published: it publishes any port.
+    is_front: it is a web server that waits for another service, and so is likely to pass requests on.
     """
 
     service: str
@@ -59,6 +61,14 @@ class Listener:
     is_auxiliary: bool = False
     ends_https: bool = False
     has_web_port: bool = False
+    is_published: bool = False
+    is_front: bool = False
+
+    @property
+    def rank(self) -> tuple[bool, ...]:
+        """The greater, the likelier it is that visitors come here first."""
+        is_entrance = self.is_front and self.is_published
+        return not self.is_auxiliary, self.has_web_port, is_entrance, self.is_published, bool(self.ports), self.is_built
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +86,7 @@ def choose_route(listeners: Sequence[Listener], answers: Answers) -> Route | Que
     if not name:
         hints = (f" {one.service} {LOOP_RISK}." for one in listeners if one.ends_https)
         text = f"Which service answers at {answers.domain}?{''.join(hints)}"
-        likely = max(listeners, key=lambda one: (not one.is_auxiliary, one.has_web_port, bool(one.ports), one.is_built))
+        likely = max(listeners, key=lambda one: one.rank)
         return Question(Flag.SERVICE, text, tuple(by_name), likely=likely.service)
     if name not in by_name:
         raise RefusedError(f"{Flag.SERVICE}: the project has no service {name}{did_you_mean(name, by_name)}")
@@ -132,6 +142,8 @@ def find_listeners(project: Project) -> list[Listener]:
                 is_built=name in project.builds,
                 is_auxiliary=_is_auxiliary(service.get("image") or name),
                 has_web_port=any(port["published"] in PROXY_PORTS for port in service.get("ports", ())),
+                is_published=bool(service.get("ports")),
+                is_front=bool(WEB_SERVER.search(stage.base or service.get("image", "")) and service.get("depends_on")),
                 ends_https={*PROXY_PORTS} <= {port["published"] for port in service.get("ports", ())},
             )
         )

@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 
 from skep.installation.projects.containers import runs_server
-from skep.installation.projects.development import fixed_settings
+from skep.installation.projects.development import fixed_settings, open_debuggers
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.held_samples import Held, Sample, find_samples, replace_samples
 from skep.installation.projects.published import committed_text
@@ -59,7 +59,7 @@ def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:
     replies = answers.of(Flag.SAMPLES)
     known = [
         *(name for sample in samples for name in sample.names),
-        *(one.name for one in fixed_settings(draft.project)),
+        *(one.name for one in (*fixed_settings(draft.project), *open_debuggers(draft.project, answers))),
     ]
     require_subjects(Flag.SAMPLES, replies, known, "sample password")
     undecided = [sample for sample in samples if _matters(sample) and not _own_reply(sample, answers)]

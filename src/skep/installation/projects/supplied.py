@@ -3,7 +3,6 @@
 For example, the image has a `.env` with a published key. A variable of the container outranks such a file.
 """
 
-import posixpath
 import re
 from collections.abc import Iterator
 from dataclasses import replace
@@ -12,29 +11,22 @@ from itertools import chain, count
 from skep.installation.projects.containers import Container, find_containers
 from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
 from skep.installation.projects.held_samples import Sample
-from skep.installation.projects.images import context_of, dockerfile_of, settings_code, text_of
+from skep.installation.projects.images import fallbacks_in, settings_code
 from skep.installation.projects.kept_secrets import env_text
 from skep.installation.projects.project import Project, escaped
-from skep.installation.projects.published import is_env_name, is_sample_name, variables_in
+from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import KEEP, Answers, Flag
+from skep.installation.projects.seen_variables import variables_in_image
 from skep.installation.projects.variables import is_needed_key, stand_in
 from skep.model.database_images import USUAL_PORTS, server_in
-from skep.model.databases import is_within
 from skep.model.errors import RefusedError
-from skep.model.folder import ENV_FILE, ENV_SECRET
+from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.password_kinds import PasswordKind, kind_of
 from skep.specs.compose.password_texts import passwords_of
 
 _ADDRESS = re.compile(r"UR[LI]$|DSN$", re.IGNORECASE)
-_LIVE_NAMES = (ENV_FILE, ".env.prod", ".env.production")
-"""The files that frameworks read by themselves. A later one outranks an earlier one."""
-_FALLBACK = re.compile(
-    r"""(?:(?:environ\.get|getenv|\benv(?:\.str)?|\bconfig|ENV\.fetch)\(\s*["']|process\.env\.)(?P<name>[A-Z_]++)"""
-    r"""["']?(?:,\s*(?:default=)?|\)?\s*(?:or|\|\||\?\?)\s*)["'](?P<value>[^"'\n]++)["']"""
-)
-"""A variable with a default in the code, as in `os.environ.get("SECRET_KEY") or "dev"`."""
 _URL_PARTS = {
     "postgres": ("postgresql", "postgres", ("POSTGRES",), ("USER", "DB")),
     "mariadb": ("mysql", "root", ("MARIADB", "MYSQL"), ("USER", "DATABASE")),
@@ -63,28 +55,9 @@ def supply_hidden_samples(draft: Draft, answers: Answers) -> None:
 def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
     """The keys with which a built program signs if their variables are unset, unless its `.env` sets them."""
     texts = settings_code(project, container.builder).values()
-    found = (match for text in texts for match in _FALLBACK.finditer(text))
+    found = (entry for text in texts for entry in fallbacks_in(text).items())
     own = variables_in(decode(project.texts.get(project.dotenv, b""), "replace"))
-    return {
-        match["name"]: match["value"] for match in found if is_needed_key(match["name"]) and match["name"] not in own
-    }
-
-
-def variables_in_image(project: Project, container: Container) -> dict[str, str]:
-    """The variables of a built image: those of the env files that it copies, and those of its Dockerfile."""
-    if not container.builder:
-        return {}
-    context = context_of(project, container.builder)
-    dockerfile = text_of(project, dockerfile_of(project, container.builder))
-    names = [posixpath.relpath(path, context) for path in project.files.search(context)]
-    samples = [name for name in names if is_env_name(name) and is_sample_name(name) and name in dockerfile]
-    ignored = text_of(project, f"{context}/.dockerignore").split()
-    found: dict[str, str] = {}
-    for name in (*samples, *(name for name in _LIVE_NAMES if name in names)):
-        is_copied = any(source == "." or is_within(name, source.rstrip("*")) for source in container.stage.inputs)
-        if is_copied and {name, f"/{name}", f"**/{name}", ".env*", "**/.env*"}.isdisjoint(ignored):
-            found |= variables_in(text_of(project, f"{context}/{name}"))
-    return found | dict(container.stage.environment)
+    return {name: value for name, value in found if is_needed_key(name) and name not in own}
 
 
 def supply_password(draft: Draft, service: str, variable: str, sample: Sample) -> None:

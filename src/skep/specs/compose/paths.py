@@ -329,7 +329,7 @@ class _Replacer:
     def _volume_fault(self, use: _Use) -> str:
         """Why a missing or empty path cannot be a volume, or ""."""
         for other in self._volume_uses:
-            if use.source.startswith(f"{other.source}/"):
+            if use.source.startswith(f"{other.source}/") and not self._is_mounted_inside(use, other):
                 outer = other.place.quote(other.path)
                 return f"lies inside {outer}, but each would become a volume of its own. Move it out of {outer}"
             if other.key == use.key and other.path != use.path:
@@ -342,6 +342,12 @@ class _Replacer:
                 f"replicas. Run one replica. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
             )
         return ""
+
+    def _is_mounted_inside(self, inner: _Use, outer: _Use) -> bool:
+        """Whether the service of `outer` also mounts `inner` at its place in there, and so sees one tree of files."""
+        place = posixpath.join(outer.mount.get("target", ""), posixpath.relpath(inner.source, outer.source))
+        own = (use for use in self._volume_uses if use.service is outer.service and use.source == inner.source)
+        return any(posixpath.normpath(use.mount.get("target", "")) == posixpath.normpath(place) for use in own)
 
     def _sign_of_file(self, use: _Use) -> str:
         """The reason to think that a missing path should have content, or ""."""
