@@ -291,9 +291,9 @@ def test_a_volume_of_a_dockerfile_without_a_mount_is_named() -> None:
 
 
 def test_the_users_file_can_close_an_open_port(secrets: Secrets) -> None:
-    files = web("ports: ['8080:80', '9229:9229', '127.0.0.1:81:81']")
-    stack = added(secrets, files, *DOMAIN, "--port", "80", "--publish", "web:9229=open")
-    assert [port["published"] for port in service(stack)["ports"]] == [9229]
+    files = web("ports: ['8080:80', '9300:9300', '127.0.0.1:81:81']")
+    stack = added(secrets, files, *DOMAIN, "--port", "80", "--publish", "web:9300=open")
+    assert [port["published"] for port in service(stack)["ports"]] == [9300]
     file = Path("stacks/shop/compose.yaml")
     file.write_text(file.read_text().replace("  web:\n", "  web:\n    ports: !override []\n"))
     assert not service(read_stacks(secrets.folder, secrets)[0].stack).get("ports")

@@ -40,6 +40,8 @@ def test_a_debug_mode_has_a_value_for_production(name, value, new):
     [
         ("APP_URL", "http://localhost:1234", SITE),
         ("APP_URL", "", SITE),
+        ("BASE_URL", "replace-me", SITE),
+        ("APPLICATION_HOSTS", "localhost,::1", "localhost,::1,shop.example.org"),
         ("APP_URL", "https://your-shop-domain.com", SITE),
         ("APP_URL", SITE, None),
         ("APP_URL", "https://mybakery.com", None),
@@ -180,6 +182,18 @@ def test_a_local_default_in_code_gets_the_domain_and_its_websockets_a_path(site)
 def test_the_likely_service_is_the_web_server_in_front(site, keys):
     files = compose(f"web: {{build: ., {keys}}}, front: {{image: nginx, ports: ['1337:80'], depends_on: [web]}}")
     assert "--service front" in site.refused(files, *DOMAIN).splitlines()[-1]
+
+
+def test_an_address_that_a_comment_offers_is_set(site):
+    files = compose("web: {image: a/wiki-ng, expose: [80], env_file: web.env}")
+    site.added(files | {"web.env": "#WIKI_URL=https://wiki.example.com\n#SSO_URL=https://example.com\nA=1"}, *DOMAIN)
+    assert site.service()["environment"]["WIKI_URL"] == SITE
+    assert "SSO_URL" not in site.service()["environment"]
+
+
+def test_the_likely_value_of_domain_is_the_domain(site):
+    files = compose("web: {image: a, expose: [80], environment: ['A=${DOMAIN:?}']}")
+    assert "--env DOMAIN=shop.example.org`" in site.refused(files, *DOMAIN)
 
 
 GEMFILE = {"Gemfile": '  gem "web-console"\n'}

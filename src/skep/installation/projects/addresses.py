@@ -8,6 +8,7 @@ from skep.installation.projects.containers import runs_server
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.project import Project
 from skep.model.domains import split_domain
+from skep.model.images import repository
 from skep.specs.compose.sample_values import is_local_address
 
 _ADDRESS = re.compile(
@@ -24,9 +25,13 @@ _LIKELY_NAME = re.compile(
 _FRONTEND_NAME = re.compile(r"(?:^|_)(?:FRONT(?:END)?|CLIENT|WEB|UI)_(?:URL|DOMAIN|ORIGIN|HOST)$", re.IGNORECASE)
 """Such a variable has an address for links in mails, or for redirects."""
 _OTHER_NAME = re.compile(r"MAIL|SMTP|LDAP|PROXY|UPSTREAM|SERVER_?NAME|(?<![A-Z])(?:DB|S3)_", re.IGNORECASE)
-_LIST_NAME = re.compile(r"(?:ALLOWED|TRUSTED|CORS)_(?:HOSTS|ORIGINS)$", re.IGNORECASE)
+_LIST_NAME = re.compile(r"(?:ALLOWED|TRUSTED|CORS)_(?:HOSTS|ORIGINS)$|^APP(?:LICATION)?_HOSTS$", re.IGNORECASE)
 _LIST_ITEM = re.compile(r"(?:https?://)?[\w.:\[\]-]+")
-_PLACEHOLDER = re.compile(r"(?:https?://)?(?:[\w-]+\.)*(?:example\.(?:com|org|net)|(?:your|my)[\w-]*domain\.\w+)/?")
+_PLACEHOLDER = re.compile(
+    r"(?:https?://)?(?:[\w-]+\.)*(?:example\.(?:com|org|net)|(?:your|my)[\w-]*domain\.\w+)/?"
+    r"|(?i:(?:replace|change)[_-]?me)"
+)
+_COMMENTED = re.compile(r"^# *(?:export )?(?P<name>(?P<start>[A-Z]+)_URL)=(?P<value>https?://\S+)", re.MULTILINE)
 _PARTS = {
     ("_SCHEME", "http"): "https",
     ("_PROTOCOL_USESSL", "false"): "true",
@@ -58,6 +63,16 @@ class Addresses:
                     values[name] = new
         return values
 
+    def commented(self, text: str, image: str) -> dict[str, str]:
+        """The values for the lines of an env file that offer the site's address, as in `#WIKI_URL=https://example.com`.
+
+        The name must be a usual one, or begin with a word of the service's image.
+        """
+        words = re.findall("[A-Z]+", repository(image).rpartition("/")[2].upper()) if image else []
+        offers = (line for line in _COMMENTED.finditer(text) if _PLACEHOLDER.fullmatch(line["value"]))
+        names = (line["name"] for line in offers if _OWN_NAME.fullmatch(line["name"]) or line["start"] in words)
+        return dict.fromkeys(names, f"https://{self.domain}")
+
     def unreachable(self, variables: Mapping[str, str]) -> Iterator[tuple[str, str]]:
         """Each variable that means a service without a domain, and that service. For another site, it is ""."""
         for name, value in variables.items():
@@ -75,7 +90,8 @@ class Addresses:
 
     def _value(self, name: str, value: str) -> str:
         if is_blank_address(name, value):
-            start = "https://" if "://" in value or not value else ""
+            has_scheme = "://" in value or ("." not in value and not _LIST_NAME.search(name))
+            start = "https://" if has_scheme else ""
             return start + (self.domain if _OWN_NAME.fullmatch(name) else split_domain(self.domain)[0])
         if _LIST_NAME.search(name):
             return self._extended(value) if is_local_address(name, value) else ""

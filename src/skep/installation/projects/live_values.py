@@ -12,7 +12,9 @@ from skep.installation.projects.addresses import Addresses, find_addresses
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.development import production_values
 from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
+from skep.installation.projects.images import text_of
 from skep.installation.projects.kept_secrets import env_text
+from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Flag, Question
 from skep.installation.projects.seen_variables import mounted_variables, seen_variables
 from skep.installation.projects.trial import read_draft
@@ -52,6 +54,9 @@ def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> 
         values = production_values(variables)
         if addresses:
             values |= addresses.values(variables) | {name: own[name] for name, _ in addresses.unreachable(variables)}
+        if addresses and place[1] == _ENVIRONMENT and place[0] in addresses.domains:
+            offered = _offered(draft.project, place[0], addresses)
+            values |= {name: value for name, value in offered.items() if name not in variables}
         if place[1] == _ENVIRONMENT:  # an answer reaches no file in an image
             written = draft.project.services.section(*place)
             values |= {name: own[name] for name in own if name in variables and name not in written}
@@ -70,6 +75,12 @@ def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> 
         is_in_file = place[1] == _ENVIRONMENT and name in mounted_variables(draft.project, place[0])
         if present.get(place, {}).get(name, value if is_in_file else None) != value:
             draft.own_section("services", *place)[name] = f"${{{name}}}" if name in own else value
+
+
+def _offered(project: Project, service: str, addresses: Addresses) -> dict[str, str]:
+    """The site's address for the variables that a service's env files have only in comments."""
+    text = "\n".join(text_of(project, source["path"]) for source in project.env_files.get(service, ()))
+    return addresses.commented(text, project.services[service].get("image", ""))
 
 
 def _hidden_address_warnings(decisions: Decisions, addresses: Addresses) -> Iterator[str]:

@@ -17,6 +17,7 @@ from skep.installation.projects.project import Project, ProjectFiles, UnsetError
 from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import ASK, KEEP, NO_VALUE, SHELL, SKIP, USE, Answers, Flag, Question
 from skep.model.defaults import Defaults
+from skep.model.domains import split_domain
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_FILE
 from skep.model.user_text import decode
@@ -191,7 +192,8 @@ def _questions(unset: Mapping[str, bool], exported: Sequence[str], answers: Answ
         choices = ("VALUE", *([SHELL] if answers.shell.get(name) else []), *([] if unset.get(name) else [NO_VALUE]))
         hint = " Your shell has one." if SHELL in choices else ""
         text = f"The project's {ENV_FILE} lacks {name}.{hint} What is its value?"
-        yield Question(Flag.ENV, text, choices, name, is_secret=is_password_variable(name, _STAND_IN))
+        likely = split_domain(answers.domain)[0] if name == "DOMAIN" and answers.domain else ""
+        yield Question(Flag.ENV, text, choices, name, likely=likely, is_secret=is_password_variable(name, _STAND_IN))
     if optional and not answers.other_variables:
         in_shell = [name for name in optional if answers.shell.get(name)]
         hint = f" Your shell has {', '.join(in_shell)}." if in_shell else ""
