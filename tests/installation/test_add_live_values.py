@@ -178,12 +178,6 @@ def test_a_local_default_in_code_gets_the_domain_and_its_websockets_a_path(site)
     assert site.service()["environment"]["CABLE_URL"] == "wss://shop.example.org/cable"
 
 
-@pytest.mark.parametrize("keys", ["expose: [8000]", "ports: ['8000:8000']"])
-def test_the_likely_service_is_the_web_server_in_front(site, keys):
-    files = compose(f"web: {{build: ., {keys}}}, front: {{image: nginx, ports: ['1337:80'], depends_on: [web]}}")
-    assert "--service front" in site.refused(files, *DOMAIN).splitlines()[-1]
-
-
 def test_an_address_that_a_comment_offers_is_set(site):
     files = compose("web: {image: a/wiki-ng, expose: [80], env_file: web.env}")
     site.added(files | {"web.env": "#WIKI_URL=https://wiki.example.com\n#SSO_URL=https://example.com\nA=1"}, *DOMAIN)

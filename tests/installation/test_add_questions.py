@@ -231,3 +231,9 @@ def test_settings_that_the_server_would_refuse_are_refused(site):
     files = compose("web: {image: app, volumes: ['./conf:/conf:ro']}")
     files |= {f"conf/{number}.bin": f"\0{number}" + "x" * 900_000 for number in range(15)}
     assert "MiB" in site.refused(files, "--mount", "conf=settings")
+
+
+@pytest.mark.parametrize("keys", ["expose: [8000]", "ports: ['8000:8000']"])
+def test_the_likely_service_is_the_web_server_in_front(site, keys):
+    files = compose(f"web: {{build: ., {keys}}}, front: {{image: nginx, ports: ['1337:80'], depends_on: [web]}}")
+    assert "--service front" in site.refused(files, *DOMAIN).splitlines()[-1]

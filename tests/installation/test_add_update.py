@@ -189,6 +189,16 @@ def test_a_variable_that_the_project_has_deleted_is_named(secrets: Secrets) -> N
     assert service(current(secrets))["environment"].keys() == {"A", "OLD", "MINE"}
 
 
+def test_a_deleted_variable_that_the_compose_file_uses_is_not_named(secrets: Secrets) -> None:
+    added(secrets, web("user: '${OLD:?}'") | {".env": "A=1\nOLD=1\n"})
+    commit(PROJECT)
+    change({".env": "A=1\n"})
+    commit(PROJECT)
+    result = update({})
+    assert result.code == 0
+    assert "env unset" not in result.err
+
+
 def test_a_new_published_password_is_named_last(secrets: Secrets) -> None:
     added(secrets, web("env_file: .env") | {".env": "A=1\n"})
     change(web("env_file: .env, ports: ['127.0.0.1:81:81']") | {".env": "A=1\nADMIN_PASSWORD=change-me\n"})

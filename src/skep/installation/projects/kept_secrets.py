@@ -115,7 +115,8 @@ class SecretChanges:
 
     def _name_dropped(self, secret: str, only_ours: set[str], path: str, file: str) -> None:
         """Name the variables that the project has deleted. Only its history tells them from the user's own."""
-        if only_ours and (dropped := sorted(only_ours.difference(self.references) & _deleted_names(Path(path)))):
+        unused = only_ours.difference(self.references, self.new_words)
+        if unused and (dropped := sorted(unused & _deleted_names(Path(path)))):
             advice = f"If nothing needs them, run `{env_command('unset', self.stack, secret, dropped)}`"
             self.warnings.append(f"the stack keeps {', '.join(dropped)}, which {file} no longer has. {advice}")
 
