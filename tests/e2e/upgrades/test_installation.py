@@ -28,7 +28,6 @@ from tests.e2e.site.test_saved_builds import saved_builds
 from tests.e2e.upgrades.release import install_release
 from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines.git import commit, git
-from tests.proxy_files import with_suggestion
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
@@ -41,6 +40,7 @@ HEALTHCHECK --interval=5s --retries=15 CMD wget -q -O /dev/null http://127.0.0.1
 """
 ROUTES = {"uploads": Route(DOMAIN, {}, names_release=False), "orders": Route(DOMAIN, {})}
 TOKEN = "two words, $5"
+OUTDATED_PROXY = "proxy_traefik", "ProxyOutdated"
 LATE_ID = 1_000_000
 """Of an order and an upload that no set of the release has."""
 
@@ -90,7 +90,7 @@ def test_an_installation_upgrades_and_restores_its_old_sets(site: Site, released
         with phase("upgrade: read and restore the old set"):
             read_old_set(site, old_set)
             restore_shop(site, old_set)
-        assert site.internet.told("problems") == []
+        assert site.internet.open_problems() == {OUTDATED_PROXY}
         with phase("upgrade: extend the proxy"):
             extend_proxy(site)
         with phase("upgrade: release a change of the project"):
@@ -172,7 +172,7 @@ def changed_files(laptop: Laptop) -> set[str]:
     return {*git(laptop.folder, "ls-files", "--modified", "--others").splitlines()}
 
 
-def problems(site: Site) -> list[object]:
+def problems(site: Site) -> list[dict[str, Any]]:
     return status(site)["problems"]
 
 
@@ -248,8 +248,7 @@ def upgrade(site: Site) -> None:
     commit(laptop.folder)
     assert "No changes" in laptop.install()
     assert DOMAIN in laptop.skep("status")
-    assert problems(site) == []
-    assert site.internet.told("problems") == []
+    assert [(problem["name"], problem["reason"]) for problem in problems(site)] == [OUTDATED_PROXY]
 
 
 def update_stack(site: Site) -> None:
@@ -270,13 +269,14 @@ def update_stack(site: Site) -> None:
 
 
 def extend_proxy(site: Site) -> None:
-    """With the doctor's lines, each proxy keeps its certificate, and goes on counting requests."""
+    """With its new lines, each proxy keeps its certificate, and goes on counting requests."""
     laptop = site.laptop
     certificates = site.certificates()
-    (suggestion,) = json.loads(laptop.call("skep", "doctor", NAME, "-o", "json").stdout)["suggestions"]
-    laptop.write(PROXY_FILE, with_suggestion((laptop.folder / PROXY_FILE).read_text(), suggestion))
+    laptop.skep("add", "proxy", "--update")
+    assert changed_files(laptop) == {PROXY_FILE}
     laptop.skep("deploy", "proxy", "--yes")
     commit(laptop.folder)
+    assert json.loads(laptop.call("skep", "doctor", NAME, "-o", "json").stdout)["suggestions"] == []
     eventually(lambda: certificate_count(site), len(site.hosts))
     assert site.certificates() == certificates
     await_shop(site)
