@@ -111,6 +111,8 @@ class Reader:
                     screen += chunk
                     if screen.endswith(QUESTIONS):
                         print("yes", file=process.stdin, flush=True)
+                    elif screen.endswith(b"(Enter skips): "):
+                        print(file=process.stdin, flush=True)
                 code = process.wait(WITHIN_S)
             finally:
                 process.kill()
