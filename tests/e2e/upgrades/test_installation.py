@@ -298,7 +298,7 @@ def release_project(site: Site) -> None:
         customers.await_served("1")
         laptop.skep("deploy", "shop", "--yes")
         customers.await_served("1")
-    assert {request.status for request in customers.requests()} == {200}
+    assert [request for request in customers.requests() if request.status != 200] == []
     assert customers.acknowledged() <= customers.stored()
     check = 'cat /code; echo "$TOKEN"; grep -c " /reports " /proc/mounts'
     assert laptop.skep("exec", "shop", "web", "--", "sh", "-c", check) == f"new\n{TOKEN}\n1\n"
