@@ -53,7 +53,7 @@ def ignore_questions(draft: Draft, stack: Stack, answers: Answers) -> Iterator[Q
     if files and not answers.of(Flag.DOCKERIGNORE):
         text = (
             f"git ignores {ENV_FILE}, but the image would get it, and every host can read an image. "
-            f"May skep add a line for it to the project's {', '.join(sorted(files))}? "
+            f"Add a line for it to the project's {', '.join(sorted(files))}? "
             "Skip if the build needs it."
         )
         dotenv = decode(draft.project.texts.get(draft.project.dotenv, b""), "replace")
