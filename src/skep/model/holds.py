@@ -55,6 +55,11 @@ def without_carriers(services: Iterable[Service]) -> list[Service]:
     return [service for service in services if not is_carrier(service.labels)]
 
 
+def closed_carrier(services: Iterable[Service]) -> Service | None:
+    """The carrier of the closed routes in a listing, if it has one."""
+    return next((service for service in services if CLOSED_LABEL in service.labels), None)
+
+
 def carrier_spec(name: str, labels: Mapping[str, str], network: str) -> JsonObject:
     """The spec of a carrier. Its image need not exist.
 

@@ -15,7 +15,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.model.engine import Service
 from skep.model.errors import NotFoundError
-from skep.model.holds import CLOSED_LABEL
+from skep.model.holds import closed_carrier
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind
 from skep.planner.stacks.closed_routes import closed_spec
@@ -85,7 +85,7 @@ class ClosedRoutes:
         for cluster in sorted(self._watched):
             if (swarm := await self._proxies.swarm(cluster)) is None:
                 continue
-            live = _carrier(swarm.services)
+            live = closed_carrier(swarm.services)
             if _differs(live, self._wanted(cluster, swarm.services)):
                 await self._update(cluster)
             if not (live or cluster in used):
@@ -98,7 +98,7 @@ class ClosedRoutes:
     def _wanted(self, cluster: str, services: Sequence[Service]) -> JsonObject | None:
         """The service for the Swarm as it is, and as its stacks are about to make it."""
         own = (specs for key, specs in self._declared.items() if self._observations.made_in(key) == cluster)
-        live = _carrier(services)
+        live = closed_carrier(services)
         specs = [*(service.spec for service in services), *(spec for specs in own for spec in specs)]
         return closed_spec(specs, live.spec if live else None)
 
@@ -106,7 +106,7 @@ class ClosedRoutes:
         async with self._locks[cluster]:
             manager = await self._clusters.manager(cluster)
             services = await manager.services()
-            live = _carrier(services)
+            live = closed_carrier(services)
             wanted = self._wanted(cluster, services)
             if live and wanted and _differs(live, wanted):
                 await send_update(manager, live, {**live.spec, "Labels": wanted["Labels"]}, tasks=())
@@ -115,10 +115,6 @@ class ClosedRoutes:
                     await manager.remove_service(live.id)
             elif wanted and not live:
                 await manager.create_service(wanted, "")
-
-
-def _carrier(services: Sequence[Service]) -> Service | None:
-    return next((service for service in services if CLOSED_LABEL in service.labels), None)
 
 
 def _differs(live: Service | None, wanted: JsonObject | None) -> bool:

@@ -65,7 +65,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
 
 
 def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
-    """Refuse new host folders that the backups would lack, new private ports, and new published passwords.
+    """Refuse new host folders without a backup, new private ports and published passwords, and skipped logins.
 
     No rebuild or rollback calls this. Those of a removed stack are not new, since a restore needs its deploy.
     """
@@ -80,10 +80,11 @@ def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
         known = private_ports_of(earlier, stored.contents) if stored else ()
         yield from _lasting(private_port_faults(survey.spec.name, wanted, known, survey.unmanaged()))
     yield from sample_faults(survey.spec, {workload.name for workload in (*earlier, *survey.unmanaged())})
+    yield from _skipped_guard_faults(survey)
 
 
-def skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:
-    """Refuse a domain that skips a login in the labels of its containers. No rebuild or rollback calls this."""
+def _skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """Refuse a domain that skips a login in the labels of its containers."""
     services = survey.spec.contents.services
     labels = {
         service.name: {name: str(value) for name, value in object_at(service.body, *_CONTAINER_LABELS).items()}

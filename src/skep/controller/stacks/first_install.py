@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.admission import (
-    skipped_guard_faults,
     stack_faults,
     swarm_service_faults,
     undecided_faults,
@@ -42,7 +41,6 @@ def faults_on_new_swarm(spec: StackSpec, folder: Sequence[StackSpec]) -> Iterato
     survey = _survey(spec, folder)
     yield from stack_faults(survey, adopt=False)
     yield from undecided_faults(survey)
-    yield from skipped_guard_faults(survey)
     yield from _data_faults(survey)
     routed = [service for service in spec.contents.services if service.options.domains]
     if routed and not any(("network", PROXY_NETWORK) in declared(stack.contents) for stack in folder):

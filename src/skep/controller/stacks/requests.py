@@ -30,7 +30,7 @@ from skep.controller.stacks.abandoned_jobs import (
     running_build_faults,
     with_jobs_left,
 )
-from skep.controller.stacks.admission import skipped_guard_faults, stack_faults, undecided_faults
+from skep.controller.stacks.admission import stack_faults, undecided_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
 from skep.controller.stacks.failed_images import with_failed_images
@@ -611,7 +611,6 @@ def _request_faults(survey: StackSurvey, options: ApplyOptions) -> list[Fault]:
     faults = [*stack_faults(survey, adopt=options.adopt)]
     if options.road is not Road.RECOVERY:
         faults += undecided_faults(survey)
-        faults += skipped_guard_faults(survey)
     if options.sender and options.sender.builds is SentBuilds.RUNNING:
         faults += running_build_faults(survey)
     return faults

@@ -14,7 +14,7 @@ from skep.controller.stacks.objects import StackObjects, contents_of, take_inven
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.holds import CLOSED_LABEL, without_carriers
+from skep.model.holds import closed_carrier, without_carriers
 from skep.model.json import JsonObject
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
@@ -219,7 +219,7 @@ class Surveyor:
                 manager = None if snapshot.kind in CONTAINER_CLUSTERS else await self.clusters.manager(cluster)
                 listed = await manager.services() if manager else []
                 services = {service.name: service for service in without_carriers(listed)}
-                closed = next((service.spec for service in listed if CLOSED_LABEL in service.labels), None)
+                closed = carrier.spec if (carrier := closed_carrier(listed)) else None
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
                 if manager:
