@@ -1,102 +1,99 @@
-"""Releases, a backup and a restore of a Django application: skep, against a bare script over SSH.
+"""Deploys, a backup and a restore of a Django application: this checkout's skep, against another checkout's.
 
-Run with `.venv/bin/python -m bench.builds [ROUNDS] [--only TASK…] [--checkout FOLDER] [--timeline]`. Three managers
-with their data on this machine's disk run the application once for each side, behind the same proxies. The sides take
-turns, and each turn begins with the hosts at rest. docs/internals/benchmarks.md has the method.
+Run with `.venv/bin/python -m bench.builds [ROUNDS] --checkout FOLDER`, where the folder has skep 0.8.0. Each checkout
+gets a site of its own. The sites take turns, and each turn begins with all hosts at rest. The other options shorten
+the run. docs/internals/benchmarks.md has the method.
 
 Exits 1 when a limit is missed.
 """
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
-from statistics import median
 
-from tests.e2e.laptop import Laptop
-from tests.e2e.site.django_project import DjangoProject, django_project
-
-from bench import site
-from bench.album.installation import set_up, use_checkout
-from bench.album.sides import Script, Skep
-from bench.album.tasks import Figure, Tasks
-from bench.install import HOSTS
+from bench.album.figures import Case, Figure, compare
+from bench.album.installation import Site, UpdateOrder, bare_site
+from bench.album.keys import key_costs
+from bench.album.tasks import Tasks
+from bench.lab import ROOT
 from bench.rebuild import peak_mb
-from bench.rest import await_rest
-from bench.table import Row
+from bench.table import told
 
-ROUNDS = 3
-TASKS = ("release", "migration", "backup", "restore")
-RATIOS_MAX = {
-    Figure.RELEASE: 0.5 * 3.23,
-    Figure.MIGRATION: 0.55 * 1.71,
-    Figure.BACKUP: 0.5 * 5.49,
-    Figure.RESTORE: 0.6 * 6.63,
-    Figure.OUTAGE: 0.6 * 2.59,
+DEPLOYS = {
+    "migration": Tasks.migration,
+    "rollback": Tasks.rollback,
+    "release": Tasks.release,
+    "variable": Tasks.variable,
 }
-"""Each limit is a share of the ratio that skep 0.7.0 has."""
-COUNTS_MAX = {Figure.BACKUP_REQUESTS: 0.5 * 118, Figure.BACKUP_JOBS: None, Figure.RESTORE_JOBS: None}
-MEMORY_MAX_MB = 165
-"""The peak of skep 0.7.0, with 1 % for noise."""
+"""In this order, each task prepares the next."""
+OTHERS = {"status": Tasks.status, "backup": Tasks.backup, "restore": Tasks.restore}
+"""A restore comes last, because the next backup would have to read all files."""
+STATUS_TURNS = 10
+"""Of each round."""
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rounds", nargs="?", type=int, default=ROUNDS)
-    parser.add_argument("--only", nargs="+", choices=TASKS, default=TASKS, help="time only these tasks")
-    parser.add_argument("--checkout", type=Path, default=Path(__file__).parents[1], help="run the skep in its .venv")
+    tasks, orders = [*DEPLOYS, *OTHERS], list(UpdateOrder)
+    parser.add_argument("rounds", nargs="?", type=int, default=1)
+    parser.add_argument("--checkout", type=Path, help="compare with the skep in this folder's .venv")
+    parser.add_argument("--hosts", type=int, choices=(1, 3), default=1, help="the managers of each site")
+    parser.add_argument("--only", nargs="+", choices=tasks, default=tasks, help="time only these tasks")
+    parser.add_argument("--sizes", nargs="+", type=int, default=(1, 10), help="the data, as multiples of 250 MB")
+    parser.add_argument(
+        "--orders", nargs="+", type=UpdateOrder, choices=orders, default=orders, help="later sizes get only the last"
+    )
     parser.add_argument("--timeline", action="store_true", help="print each command's output and events with times")
     return parser.parse_args(arguments)
 
 
-def take_turns(project: DjangoProject, task: str, sides: Sequence[Tasks]) -> None:
-    """Let each side do the task once. Both release the same commit."""
-    if task in ("release", "migration"):
-        project.commit_release(migrates=True)
+def prepare(sides: Sequence[Tasks], step: Callable[[Site], None]) -> None:
+    """Take an untimed step on all sites at once."""
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(step, (side.site for side in sides)))
+
+
+def take_turns(sides: Sequence[Tasks], options: argparse.Namespace, orders: Sequence[UpdateOrder]) -> None:
+    """Time the chosen tasks at the sites' present size."""
+    deploys = [task for name, task in DEPLOYS.items() if name in options.only]
+    for order in orders if deploys else ():
+        with ThreadPoolExecutor() as threads:
+            list(threads.map(Tasks.set_order, sides, [order] * len(sides)))
+        for task in deploys * options.rounds:
+            for side in sides:
+                task(side)
+    for task in (task for name, task in OTHERS.items() if name in options.only):
+        for side in [*sides] * options.rounds * (STATUS_TURNS if task is Tasks.status else 1):
+            task(side)
+
+
+def measure(sides: Sequence[Tasks], options: argparse.Namespace) -> None:
+    """Install the sites, and collect their figures."""
+    prepare(sides, Site.install)
+    for index, size in enumerate(sorted(options.sizes)):
+        prepare(sides, lambda site, size=size: site.grow_to(size))
+        take_turns(sides, options, options.orders[-1:] if index else options.orders)
     for side in sides:
-        if task == "backup":
-            side.back_up()
-        elif task == "restore":
-            side.restore()
-        else:
-            side.release(has_backup=task == "release")
-
-
-def measure(project: DjangoProject, options: argparse.Namespace) -> list[Row]:
-    """The medians of the chosen tasks, on a site that is set up."""
-    skep, script = (Tasks(side(project), prints_timeline=options.timeline) for side in (Skep, Script))
-    await_rest(project.laptop)
-    # A task's rounds follow each other. After a restore, the next backup would have to read all files.
-    for task in options.only:
-        for _ in range(options.rounds):
-            take_turns(project, task, (skep, script))
-    times = [
-        Row(figure, "s", median(skep.figures[figure]), median(script.figures[figure]), limit)
-        for figure, limit in RATIOS_MAX.items()
-        if figure in skep.figures
-    ]
-    counts = [
-        Row(figure, "", median(skep.figures[figure]), limit=limit)
-        for figure, limit in COUNTS_MAX.items()
-        if figure in skep.figures
-    ]
-    return [
-        *times,
-        *counts,
-        Row("highest peak of a server's memory", "MB", peak_mb(project.laptop), limit=MEMORY_MAX_MB),
-    ]
+        site = side.site
+        side.figures[Case(Figure.MEMORY, site.data.size)].append(peak_mb(site.laptop))
+        print(f"{site.name}: costs of the keys:", *(f"{cost:.2f}" for cost in key_costs(site.project.outside.bucket)))
 
 
 def main() -> int:
     options = parse(sys.argv[1:])
-
-    def set_up_and_measure(laptop: Laptop) -> list[Row]:
-        use_checkout(laptop, options.checkout)
-        with django_project(laptop, HOSTS) as project:
-            set_up(project)
-            return measure(project, options)
-
-    return site.report(set_up_and_measure, disk_size="")
+    checkouts = {"skep": ROOT} | ({"other": options.checkout} if options.checkout else {})
+    with redirect_stdout(sys.stderr), ExitStack() as stack:
+        sites = [
+            stack.enter_context(bare_site(*named, options.hosts, options.orders[0])) for named in checkouts.items()
+        ]
+        sides = [Tasks(site, prints_timeline=options.timeline) for site in sites]
+        measure(sides, options)
+    rows = list(compare(sides[0].figures, sides[1].figures if options.checkout else {}, options.hosts))
+    print(told(rows))
+    return 0 if all(row.held for row in rows) else 1
 
 
 if __name__ == "__main__":

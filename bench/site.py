@@ -5,7 +5,7 @@ import contextlib
 import sys
 from collections.abc import Callable, Sequence
 
-from tests.e2e.laptop import Laptop, laptop
+from tests.e2e.laptop import laptop
 from tests.engines.host import host_engine
 
 from bench.table import Row, told
@@ -24,17 +24,12 @@ def main(
     for name, default in defaults.items():
         parser.add_argument(f"--{name}", type=int, default=default)
     options = parser.parse_args()
-    return report(lambda computer: measure(computer, **vars(options)), disk_size)
-
-
-def report(measure: Callable[[Laptop], Sequence[Row]], disk_size: str) -> int:
-    """The same for a benchmark that parses its own options."""
     with (
         contextlib.redirect_stdout(sys.stderr),
         host_engine() as engine,
         laptop(engine, disk_size) as computer,
         computer.explaining_failures(),
     ):
-        rows = measure(computer)
+        rows = measure(computer, **vars(options))
     print(told(rows))
     return 0 if all(row.held for row in rows) else 1

@@ -1,32 +1,29 @@
-"""Deploys the album twice on the same hosts: with `skep add` and `skep install`, and with `docker stack deploy`."""
+"""Sets up one checkout's site: a laptop, hosts and a repository, with the album as `skep add` writes it."""
 
 import json
 import os
-import shlex
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import cached_property
 from pathlib import Path
-from typing import Any
 
 from ruamel.yaml import YAML
-from tests.e2e.laptop import Laptop
-from tests.e2e.site.django_project import STACK, DjangoProject
-from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER
+from tests.e2e.laptop import Laptop, laptop
+from tests.e2e.site.django_project import STACK, DjangoProject, django_project
+from tests.engines import restic
 from tests.engines.git import commit
+from tests.engines.host import host_engine
 
-from bench.album.sides import Script, Skep
+from bench.album.data import Data
+from bench.album.keys import create_repository
+from bench.album.visitors import VARIABLE
 from bench.lab import run, until
-from bench.rest import await_rest
-from skep.model.domains import PROXY_NETWORK
-from skep.model.routers import implied_labels
-from skep.model.stack import ServiceOptions
+from bench.rest import LIMIT_S, await_rest
+from skep.installation.offsite import PASSWORD
 
-ALBUM_VARIABLES = {"SECRET_KEY": "hand", "SITE_URL": f"https://{Script.domain}", "DB_PASSWORD": "hand"}
-RESTIC_VARIABLES = {
-    "RESTIC_REPOSITORY": f"s3:{S3_URL}/{Script.stack}",
-    "RESTIC_PASSWORD": "hand",
-    "AWS_ACCESS_KEY_ID": S3_USER,
-    "AWS_SECRET_ACCESS_KEY": S3_KEY,
-}
+VOLUMES = 3
 COMPILE = "RUN python3 -m compileall -q -j0 /usr/lib/python3*"
 """pip leaves bytecode, but the base image has none. Without it, each start of Django takes seconds longer."""
 WORKER = """\
@@ -41,97 +38,106 @@ WORKER = """\
 """
 
 
-def use_checkout(laptop: Laptop, checkout: Path) -> None:
+class UpdateOrder(StrEnum):
+    """Whether the old `web` stops before the new one starts. `skep add` leaves it stop-first."""
+
+    START_FIRST = "start-first"
+    STOP_FIRST = "stop-first"
+
+
+@dataclass
+class Site:
+    """The album on hosts of its own."""
+
+    name: str
+    project: DjangoProject
+    order: UpdateOrder
+
+    @property
+    def laptop(self) -> Laptop:
+        return self.project.laptop
+
+    @cached_property
+    def data(self) -> Data:
+        return Data(self.laptop, STACK)
+
+    def install(self) -> None:
+        """Bring the hosts from Docker alone to the album's first release."""
+        _extend_project(self.project)
+        self.project.move_in()
+        self.set_variable(0)
+        self.write_order(self.order)
+        create_repository(self.project.outside.bucket, self._password)
+        self.laptop.install()
+
+    def set_variable(self, value: int) -> None:
+        self.laptop.skep("env", "set", STACK, f"{VARIABLE}={value}")
+
+    def write_order(self, order: UpdateOrder) -> None:
+        """Edit the stack's file for the next deploy."""
+        file = self.laptop.folder / "stacks" / STACK / "compose.yaml"
+        stack = YAML().load(file)
+        deploy = stack["services"]["web"]["deploy"]
+        if order is UpdateOrder.START_FIRST:
+            deploy.setdefault("update_config", {})["order"] = order.value
+        elif self.order is UpdateOrder.START_FIRST:
+            del deploy["update_config"]["order"]
+        YAML().dump(stack, file)
+        self.order = order
+
+    def grow_to(self, size: int) -> None:
+        """Add data, back it up, and let the first drill end."""
+        self.data.grow_to(size)
+        self.laptop.skep("stack", "backup", STACK, "--wait")
+        drill = ("skep", "stack", "wait", STACK, "drill")
+        until(lambda: self.laptop.call(*drill).returncode == 0, "the first drill passes", LIMIT_S)
+        await_rest(self.laptop)
+
+    def last_backup(self) -> str:
+        """The ID of the newest backup of all volumes, as plain restic finds it in the bucket's files."""
+        listing = ("snapshots", "--json", "--no-lock", f"--path=/sets/{STACK}")
+        seals = json.loads(restic.read(self.project.outside.bucket, *listing, password=self._password))
+        complete = [seal for seal in seals if len(_tag_values(seal["tags"], "skep.holds")) == VOLUMES]
+        return _tag_values(complete[-1]["tags"], "skep.set")[0]
+
+    @cached_property
+    def _password(self) -> str:
+        with self.laptop.start("skep", "secret", "get", PASSWORD) as process:
+            return process.communicate()[0].strip()
+
+
+@contextmanager
+def bare_site(name: str, checkout: Path, host_count: int, order: UpdateOrder) -> Iterator[Site]:
+    """A site whose hosts have no skep yet. They keep Docker's data on this machine's disk."""
+    with host_engine() as engine, laptop(engine, disk_size="") as computer:
+        use_checkout(computer, checkout)
+        with django_project(computer, host_count) as project, computer.explaining_failures():
+            yield Site(name, project, order)
+
+
+def use_checkout(computer: Laptop, checkout: Path) -> None:
     """Let the laptop run the skep in a checkout's `.venv`, compiled as after `pip install`."""
     programs = checkout.resolve() / ".venv" / "bin"
     run(programs / "python", "-m", "compileall", "-q", checkout / "src")
     find_wheels = "from tests.installation.builds import wheels; print(wheels())"
     wheels = run("env", "-C", checkout, "PYTHONPATH=", programs / "python", "-c", find_wheels).strip()
-    laptop.variables |= {"PATH": f"{programs}{os.pathsep}{os.environ['PATH']}", "PYTHONPATH": "", "SKEP_WHEELS": wheels}
+    path = f"{programs}{os.pathsep}{os.environ['PATH']}"
+    computer.variables |= {"PATH": path, "PYTHONPATH": "", "SKEP_WHEELS": wheels}
 
 
-def extend_project(project: DjangoProject) -> None:
-    """Give the project a worker, and compiled libraries."""
-    dockerfile = project.source / "Dockerfile"
-    dockerfile.write_text(dockerfile.read_text().replace("WORKDIR", f"{COMPILE}\nWORKDIR"))
-    own_file = project.source / "compose.yaml"
-    own_file.write_text(own_file.read_text().replace("\n  migrate:\n", f"\n{WORKER}  migrate:\n"))
+def _extend_project(project: DjangoProject) -> None:
+    """Give the project a worker, compiled libraries, and a variable that visitors can see."""
+    edits = (
+        ("Dockerfile", "WORKDIR", f"{COMPILE}\nWORKDIR"),
+        ("compose.yaml", "\n  migrate:\n", f"\n{WORKER}  migrate:\n"),
+        ("compose.yaml", "    SITE_URL:", f"    {VARIABLE}: ${{{VARIABLE}:-0}}\n    SITE_URL:"),
+        ("album/urls.py", "str(RELEASE)", f"str(RELEASE) + ' ' + os.environ['{VARIABLE}']"),
+    )
+    for path, old, new in edits:
+        file = project.source / path
+        file.write_text(file.read_text().replace(old, new))
     commit(project.source, "Add a worker")
 
 
-def install_with_skep(project: DjangoProject) -> None:
-    """The new `web` starts before the old one stops."""
-    project.move_in()
-    file = project.laptop.folder / "stacks" / STACK / "compose.yaml"
-    stack = YAML().load(file)
-    stack["services"]["web"]["deploy"].setdefault("update_config", {})["order"] = "start-first"
-    YAML().dump(stack, file)
-    project.laptop.install()
-
-
-def script_stack(script: Script) -> dict[str, Any]:
-    """The project's services for one host, with a router, and with a health check every 2 s during a start."""
-    services = YAML(typ="safe").load(script.project.source / "compose.yaml")["services"]
-    del services["migrate"]
-    placement = {"constraints": [f"node.hostname == {script.host.name}"]}
-    for service in services.values():
-        for key in ("build", "depends_on", "ports", "restart"):
-            service.pop(key, None)
-        service["deploy"] = {"endpoint_mode": "dnsrr", "placement": placement}
-    for name in ("web", "worker"):
-        services[name] |= {"image": script.image, "environment": ALBUM_VARIABLES, "volumes": ["media:/app/media"]}
-    for name in ("web", "db"):
-        services[name]["healthcheck"] |= {"start_period": "5m", "start_interval": "2s"}
-    labels = implied_labels(f"{script.stack}_web", ServiceOptions(domains=(script.domain,), port=8000))
-    services["web"]["deploy"] |= {"labels": labels, "update_config": {"order": "start-first"}}
-    services["web"]["networks"] = ["default", PROXY_NETWORK]
-    networks = {"default": {"attachable": True}, PROXY_NETWORK: {"external": True}}
-    return {"services": services, "volumes": {"db": {}, "media": {}, "redis": {}}, "networks": networks}
-
-
-def install_with_script(script: Script) -> None:
-    """Put the script on its host, and start its stack behind skep's proxies."""
-    laptop, outside = script.project.laptop, script.project.outside
-    files = {
-        "by_hand.sh": Path(__file__).with_name("by_hand.sh").read_text(),
-        "album.env": _env_file(ALBUM_VARIABLES),
-        "restic.env": _env_file(RESTIC_VARIABLES),
-    }
-    for name, text in files.items():
-        script.host.run(f"printf %s {shlex.quote(text)} >/root/{name}")
-    outside.point(script.domain, laptop.hosts[0].address)
-    _run_line(laptop, script.build_command())
-    deploy = f"{script.docker} stack deploy --detach --resolve-image=never --compose-file=- {script.stack}"
-    _run_line(laptop, deploy, text=json.dumps(script_stack(script)), **ALBUM_VARIABLES)
-    healthy_db = ("ps", "--quiet", f"--filter=name={script.stack}_db", "--filter=health=healthy")
-    _run_line(laptop, script.steps_command("init"))
-    until(lambda: bool(script.host.docker(*healthy_db)), "the database starts")
-    until(lambda: laptop.call("sh", "-c", script.steps_command("migrate")).returncode == 0, "the first migration")
-    until(lambda: outside.ask(script.domain, "GET", "/")[0] == 200, f"{script.domain} answers")
-
-
-def fill_and_back_up(project: DjangoProject) -> None:
-    """Give both copies their data and a first backup, and let skep's first drill end."""
-    laptop = project.laptop
-    sides = (Skep(project), Script(project))
-    with ThreadPoolExecutor() as threads:
-        list(threads.map(lambda side: side.data.fill(), sides))
-        await_rest(laptop)
-        list(threads.map(lambda side: _run_line(laptop, side.backup_command()), sides))
-    until(lambda: laptop.call("skep", "stack", "wait", STACK, "drill").returncode == 0, "the first drill passes")
-
-
-def set_up(project: DjangoProject) -> None:
-    """Bring both copies from hosts without skep to the state in which they are measured."""
-    extend_project(project)
-    install_with_skep(project)
-    install_with_script(Script(project))
-    fill_and_back_up(project)
-
-
-def _env_file(variables: dict[str, str]) -> str:
-    return "".join(f"{name}={value}\n" for name, value in variables.items())
-
-
-def _run_line(laptop: Laptop, line: str, **options: str) -> None:
-    laptop.call("sh", "-c", line, **options).check_returncode()
+def _tag_values(tags: list[str], key: str) -> list[str]:
+    return [tag.removeprefix(f"{key}=") for tag in tags if tag.startswith(f"{key}=")]

@@ -1,28 +1,22 @@
-"""Times one side's releases, backups and restores, and checks their results outside the timing."""
+"""Times one site's deploys, backups and restores, and checks their results outside the timing."""
 
 import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass
-from enum import StrEnum
+from dataclasses import dataclass, replace
 
+from tests.e2e.site.django_project import STACK
+from tests.e2e.site.installation import DOMAIN
+
+from bench.album.figures import Case, Figure, Figures
+from bench.album.installation import Site, UpdateOrder
 from bench.album.s3_requests import counting_requests
-from bench.album.sides import Side
 from bench.album.timeline import Timeline
-from bench.album.visitors import Visitors, content_of
+from bench.album.visitors import Version, Visitors, content_of
 from bench.lab import MeasurementError
 from bench.rest import await_rest
 
-
-class Figure(StrEnum):
-    RELEASE = "release with backup and migration"
-    MIGRATION = "release with a migration only"
-    BACKUP = "backup"
-    RESTORE = "restore"
-    OUTAGE = "outage of a restore"
-    BACKUP_REQUESTS = "requests of a backup"
-    BACKUP_JOBS = "jobs of a backup"
-    RESTORE_JOBS = "jobs of a restore"
+DEPLOY = f"skep deploy {STACK} --yes"
 
 
 @dataclass(frozen=True)
@@ -35,44 +29,61 @@ class Turn:
 
 
 class Tasks:
-    """One side's tasks, and their figures so far. Each task leaves the hosts at rest."""
+    """One site's tasks, and their figures so far. Each task prepares itself untimed, and leaves the hosts at rest."""
 
-    def __init__(self, side: Side, *, prints_timeline: bool) -> None:
-        self.figures = defaultdict[Figure, list[float]](list)
-        self._side = side
-        self._project = side.project
+    def __init__(self, site: Site, *, prints_timeline: bool) -> None:
+        self.site = site
+        self.figures: Figures = defaultdict(list)
         self._prints_timeline = prints_timeline
+        self._newest = self._serving = Version(site.project.release, variable=0)
+        """The version in the folder, and the one that answers. They differ after a rollback."""
+        self._replaced: Version | None = None
+        """The version before the last deploy, if that was a release."""
         self._saved_uploads: list[str] = []
-        """Uploads that the last backup must have. Empty if a release or a restore came after it."""
+        """Uploads that the last backup must have. Empty if a deploy or a restore came after it."""
 
-    def release(self, *, has_backup: bool) -> None:
-        """Release the project's last commit, which has a new migration."""
-        side, release = self._side, self._project.release
-        earlier_backup = side.last_backup()
-        turn = self._observe(side.release_command(has_backup=has_backup))
-        self._saved_uploads = []
-        self._check_album(turn.visitors, turn.visitors.confirmed_uploads)
-        has_saved = side.last_backup() != earlier_backup
-        self._require(has_saved == has_backup, "a complete backup" if has_backup else "no backup")
-        answer_s = turn.visitors.first_answer_s(release)
-        turn.timeline.add(answer_s, "visitor", "first answer of the new release")
-        self._record(turn, {Figure.RELEASE if has_backup else Figure.MIGRATION: answer_s - turn.timeline.began_s})
+    def set_order(self, order: UpdateOrder) -> None:
+        if order is not self.site.order:
+            self.site.write_order(order)
+            self._catch_up()
 
-    def back_up(self) -> None:
+    def release(self) -> None:
+        self._record_answer(self._release(has_backup=True), Figure.RELEASE)
+
+    def migration(self) -> None:
+        self._record_answer(self._release(has_backup=False), Figure.MIGRATION)
+
+    def rollback(self) -> None:
+        """Return to the release before the last one. The newer migration stays."""
+        if not self._replaced:
+            self._release(has_backup=False)
+        assert self._replaced is not None
+        turn = self._deploy(f"skep rollback {STACK} --wait", self._replaced)
+        self._record_answer(turn, Figure.ROLLBACK, end=Figure.ROLLBACK_END)
+
+    def variable(self) -> None:
+        """Deploy a new value of a variable that the web service, the worker and the migration share."""
+        if self._serving != self._newest:
+            self._catch_up()
+        self._newest = replace(self._newest, variable=self._newest.variable + 1)
+        self.site.set_variable(self._newest.variable)
+        self._record_answer(self._deploy(DEPLOY, self._newest), Figure.VARIABLE)
+
+    def backup(self) -> None:
         turn = self._take_backup()
         figures = {
             Figure.BACKUP: turn.timeline.ended_s - turn.timeline.began_s,
             Figure.BACKUP_REQUESTS: turn.requests.total(),
             Figure.BACKUP_JOBS: turn.timeline.job_count,
         }
-        self._record(turn, figures)
+        self._record(figures, turn)
 
     def restore(self) -> None:
         """Damage the data, and restore it from a backup of the running release."""
         if not self._saved_uploads:
             self._take_backup()
-        data = self._side.data
-        command = self._side.restore_command()
+        data = self.site.data
+        command = f"skep stack restore {STACK} --at {self.site.last_backup()} --yes --wait"
         original = data.checksums()
         data.damage()
         turn = self._observe(command)
@@ -87,35 +98,63 @@ class Tasks:
             Figure.OUTAGE: up_s - down_s,
             Figure.RESTORE_JOBS: turn.timeline.job_count,
         }
-        self._record(turn, figures)
+        self._record(figures, turn)
+
+    def status(self) -> None:
+        timeline = Timeline(self.site.laptop)
+        timeline.run("skep status")
+        self._record({Figure.STATUS: timeline.ended_s - timeline.began_s})
+
+    def _release(self, *, has_backup: bool) -> Turn:
+        """Commit and deploy a release that has a new migration."""
+        project, replaced = self.site.project, self._serving
+        project.commit_release(migrates=True)
+        self._newest = replace(self._newest, release=project.release)
+        earlier_backup = self.site.last_backup()
+        turn = self._deploy(DEPLOY if has_backup else f"{DEPLOY} --no-backup", self._newest)
+        has_saved = self.site.last_backup() != earlier_backup
+        self._require(has_saved == has_backup, "a complete backup" if has_backup else "no backup")
+        self._replaced = replaced
+        return turn
+
+    def _catch_up(self) -> None:
+        self._deploy(f"{DEPLOY} --no-backup", self._newest)
+
+    def _deploy(self, command: str, version: Version) -> Turn:
+        """Run a command after which `version` must answer."""
+        self._serving, self._replaced, self._saved_uploads = version, None, []
+        turn = self._observe(command)
+        self._check_album(turn.visitors, turn.visitors.confirmed_uploads)
+        return turn
 
     def _take_backup(self) -> Turn:
-        earlier_backup = self._side.last_backup()
-        turn = self._observe(self._side.backup_command())
-        self._require(self._side.last_backup() != earlier_backup, "a complete backup")
+        earlier_backup = self.site.last_backup()
+        turn = self._observe(f"skep stack backup {STACK} --wait")
+        self._require(self.site.last_backup() != earlier_backup, "a complete backup")
         self._check_album(turn.visitors, turn.visitors.confirmed_uploads)
         self._saved_uploads = turn.visitors.confirmed_uploads[:1]
         return turn
 
     def _observe(self, command: str) -> Turn:
         """Run a command among visitors. Their first upload precedes it."""
-        laptop = self._project.laptop
+        laptop = self.site.laptop
         timeline = Timeline(laptop)
-        visitors = Visitors(self._project.outside, self._side.domain)
+        visitors = Visitors(self.site.project.outside, DOMAIN)
         os.sync()
         with timeline.following_hosts():
             with visitors.visiting():
                 with counting_requests(laptop.network.engine) as requests:
                     timeline.run(command)
-                visitors.await_answer(self._project.release)
+                visitors.await_answer(self._serving)
             await_rest(laptop)
         return Turn(timeline, visitors, requests)
 
     def _check_album(self, visitors: Visitors, kept: Iterable[str], undone: Iterable[str] = ()) -> None:
-        """The last release runs on its own schema, with the `kept` uploads and without the `undone` ones."""
-        state, release = visitors.read_state(), self._project.release
-        self._require(state["release"] == self._side.data.worker_release() == release, f"release {release}")
-        self._require(state["migrations"] == release, f"{release} migrations")
+        """The expected version runs on the newest schema, with the `kept` uploads and without the `undone` ones."""
+        state = visitors.read_state()
+        self._require(state["release"] == self._serving.release, f"release {self._serving.release}")
+        self._require(self.site.data.worker_version() == self._serving, f"a worker of {self._serving}")
+        self._require(state["migrations"] == self._newest.release, f"{self._newest.release} migrations")
         for name in kept:
             self._require(state["photos"].get(name) == content_of(name), f"the upload {name}")
         for name in undone:
@@ -123,12 +162,20 @@ class Tasks:
 
     def _require(self, holds: bool, expected: str) -> None:
         if not holds:
-            raise MeasurementError(f"{self._side.name}: expected {expected}")
+            raise MeasurementError(f"{self.site.name}: expected {expected}")
 
-    def _record(self, turn: Turn, figures: dict[Figure, float]) -> None:
+    def _record_answer(self, turn: Turn, answer: Figure, end: Figure | None = None) -> None:
+        """Record the time until the new version has answered, and perhaps that until the command has ended."""
+        timeline, answer_s = turn.timeline, turn.visitors.first_answer_s(self._serving)
+        timeline.add(answer_s, "visitor", "first answer of the new version")
+        ends = {end: timeline.ended_s - timeline.began_s} if end else {}
+        self._record({answer: answer_s - timeline.began_s, **ends}, turn, self.site.order)
+
+    def _record(self, figures: dict[Figure, float], turn: Turn | None = None, order: UpdateOrder | None = None) -> None:
         for figure, value in figures.items():
-            self.figures[figure].append(value)
-            print(f"{self._side.name}: {figure}: {value:.4g}", flush=True)
-        if self._prints_timeline:
+            case = Case(figure, self.site.data.size, order)
+            self.figures[case].append(value)
+            print(f"{self.site.name}: {case}: {value:.4g}", flush=True)
+        if turn and self._prints_timeline:
             requests = ", ".join(f"{count} {kind}" for kind, count in sorted(turn.requests.items()))
             print(f"{turn.timeline.text()}\nRequests to the repository: {requests or 'none'}\n", flush=True)

@@ -1,4 +1,4 @@
-"""The album's visitors over HTTPS: one uploads photos, and one asks which release answers."""
+"""The album's visitors over HTTPS: one uploads photos, and one asks which version answers."""
 
 import json
 import time
@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import pairwise
 from threading import Event
-from typing import Any
+from typing import Any, Self
 
 from tests.e2e.site.internet import Internet
 
@@ -18,6 +18,20 @@ from bench.lab import MeasurementError, until
 ASK_S, UPLOAD_S = 0.1, 0.5
 PATIENCE_S = 1.0
 """A request to a container that has just stopped can hang, and must not hide the next answer."""
+VARIABLE = "THEME"
+"""A variable of the album's services, whose value is a number."""
+
+
+@dataclass(frozen=True)
+class Version:
+    """The album's release, and its value of VARIABLE."""
+
+    release: int
+    variable: int
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        return cls(*map(int, text.split()))
 
 
 def content_of(name: str) -> str:
@@ -27,11 +41,11 @@ def content_of(name: str) -> str:
 
 @dataclass
 class Visitors:
-    """The visitors of one domain. `answers` has the wall time and the release of each answer."""
+    """The visitors of one domain. `answers` has the wall time and the version of each answer."""
 
     outside: Internet
     domain: str
-    answers: list[tuple[float, int]] = field(default_factory=list)
+    answers: list[tuple[float, Version]] = field(default_factory=list)
     confirmed_uploads: list[str] = field(default_factory=list)
 
     @contextmanager
@@ -54,13 +68,13 @@ class Visitors:
         for visit in visits:
             visit.result()
 
-    def await_answer(self, release: int) -> None:
-        """Wait for one more answer, from this release."""
+    def await_answer(self, version: Version) -> None:
+        """Wait for one more answer, from this version."""
         known = len(self.answers)
-        until(lambda: any(seen == release for _, seen in self.answers[known:]), f"{self.domain} serves {release}")
+        until(lambda: any(seen == version for _, seen in self.answers[known:]), f"{self.domain} serves {version}")
 
-    def first_answer_s(self, release: int) -> float:
-        return next(time_s for time_s, seen in self.answers if seen == release)
+    def first_answer_s(self, version: Version) -> float:
+        return next(time_s for time_s, seen in self.answers if seen == version)
 
     def longest_gap(self) -> tuple[float, float]:
         """The times of the two consecutive answers that are furthest apart."""
@@ -76,7 +90,7 @@ class Visitors:
     def _ask(self) -> None:
         status, text = self.outside.ask(self.domain, "GET", "/release", limit_s=PATIENCE_S)
         if status == HTTPStatus.OK:
-            self.answers.append((time.time(), int(text)))
+            self.answers.append((time.time(), Version.parse(text)))
 
     def _upload(self) -> None:
         name = f"p{time.time_ns()}"
