@@ -123,6 +123,7 @@ class FakeRestic:
     free_bytes: by host. unreadable: volumes with a file that cannot be read.
     watched: the hosts and volumes of frozen backups. Only a write tears their copy, and not the mere run of a writer.
     full_hosts: the names of those on which each call of restic and each copy fails for lack of space.
+    refuses_seals: each seal fails before it writes.
     stagger_s: the time between the starts of the orders in a batch's stage.
     holds_batch: whether a batch stands still, by its name and the numbers of its orders that have ended.
     """
@@ -139,6 +140,7 @@ class FakeRestic:
         self.unreadable: set[str] = set()
         self.watched: set[tuple[str, str]] = set()
         self.full_hosts: set[str] = set()
+        self.refuses_seals = False
         self.stagger_s = 0.0
         self.holds_batch: Callable[[str, set[int]], bool] = lambda name, ended: False
         self.calls: list[tuple[str, list[str]]] = []
@@ -470,6 +472,8 @@ class _Job:
     def _seal(self) -> Steps:
         time_s, host = self.kernel.clock.wall_s(), self.options["--host"]
         yield from self._open_locked(exclusive=False)
+        if self.restic.refuses_seals:
+            raise _ExitError(1, "Fatal: unable to save snapshot")
         seal = SimSnapshot(self._new_id(), host, self.words[1], self._tags(), time_s, Content())
         self.repository.snapshots.append(seal)
         self._changed(f"sealed {seal.path}")

@@ -164,6 +164,7 @@ class StackTransfer:
     restore from such dumps. `selected` are the services to which a restore is limited.
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
+    `uploadedSeconds` is set once a release may go on beside the seal of its backup, whose parts are then all uploaded.
     The other fields are those of a volume's transfer.
     """
 
@@ -205,10 +206,21 @@ class StackTransfer:
     is_frequent: bool = False
     cause: Cause | None = None
     unsaved: tuple[str, ...] = ()
+    uploaded_s: float = 0.0
 
     @property
     def is_active(self) -> bool:
         return self.state is TransferState.RUNNING
+
+    @property
+    def is_sealing(self) -> bool:
+        """Whether it is a backup that no longer holds its release, and whose files do not count yet."""
+        return self.is_active and bool(self.uploaded_s)
+
+    @property
+    def saved_s(self) -> float:
+        """The time from which a good backup lets its release go on."""
+        return self.uploaded_s or self.ended_s
 
     @property
     def is_combined(self) -> bool:

@@ -1,12 +1,13 @@
 """A release whose migration drops a column of a real PostgreSQL."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from tests.e2e.machine import docker
 from tests.e2e.sets.conftest import POSTGRES, Swarm
-from tests.e2e.stacks.test_stacks import WAIT, service
+from tests.e2e.stacks.test_stacks import LOCAL_IMAGES, WAIT, service
 from tests.e2e.waiting import eventually
 
 pytestmark = pytest.mark.docker
@@ -94,3 +95,48 @@ def test_a_routine_backup_measures_in_its_own_jobs_and_restores(swarm: Swarm) ->
     skep.run("stack", "restore", "wiki", "--yes", *WAIT)
     assert swarm.sql("wiki", "select * from orders").strip() == "1|fragile"
     assert swarm.exec("wiki_web", "ls", "/uploads").strip() == "photo"
+
+
+@pytest.mark.slow
+def test_a_seal_that_fails_after_a_crash_holds_no_release_and_is_repeated(swarm: Swarm) -> None:
+    stack, skep = swarm.recipe("news"), swarm.skep
+    stack.objects["x-skep"]["backup"] |= {"before_release": "auto", "while": "running"}
+    stack.objects["volumes"]["uploads"] = {}
+    stack.services["web"] = service("sleep 3600") | {"volumes": ["uploads:/uploads"], "init": True}
+    stack.deploy()
+    swarm.sql("news", "create table orders as select 1 as id, 'old' as note")
+    skep.run("stack", "backup", "news", *WAIT)
+    swarm.sql("news", "update orders set note = 'fragile'")
+    swarm.exec("news_web", "cp", "/etc/hostname", "/uploads/photo")
+    for socket in swarm.sockets():
+        docker(socket, "tag", POSTGRES, "skep/migrate:2")
+    migration = service(MIGRATE, mode="replicated-job", restart_policy={"condition": "none"})
+    stack.services["migrate"] = migration | {"image": "skep/migrate:2", "secrets": ["db-password"]}
+    folder = swarm.repository.folder / "shop"
+    earlier = {*folder.glob("snapshots/*")}
+
+    def crash_after_the_upload() -> None:
+        eventually(lambda: len({*folder.glob("snapshots/" + "?" * 64)} - earlier), 2, poll_s=0.01)
+        (folder / "keys").rename(folder / "hidden-keys")  # no later run of restic opens the repository
+        (folder / "keys").mkdir()
+        skep.kill()
+
+    with ThreadPoolExecutor() as threads:
+        crashed = threads.submit(crash_after_the_upload)
+        skep.run("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, "news")
+        crashed.result()
+    skep.start()
+    eventually(lambda: swarm.sql("news", "select * from orders").strip(), "1")
+    eventually(lambda: any(re.fullmatch(r"skep-seal-\w+-\d+-\d+", name) for name in swarm.world.services()), True)
+    swarm.exec("news_web", "rm", "/uploads/photo")
+    told = skep.run("stack", "rollback", "news", *WAIT)
+    [set_id] = re.findall(r"the data was not rolled back.*`skep stack restore news db --at (\w+) --wait`", told)
+    assert set_id not in skep.run("stack", "describe", "news").replace(f"db --at {set_id}", "")
+
+    (folder / "hidden-keys").replace(folder / "keys")
+    command = f"stack restore news --at {set_id} --wait"
+    eventually(lambda: command in skep.run("stack", "describe", "news"), True)
+    skep.run(*command.split(), "--yes", *WAIT)
+    assert swarm.sql("news", "select * from orders").strip() == "1|fragile"
+    assert swarm.exec("news_web", "ls", "/uploads").strip() == "photo"
+    assert swarm.remains() == []

@@ -269,6 +269,8 @@ class StackTransferDriver:
                 self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
+            if after.transfer.uploaded_s != before.uploaded_s:
+                self._cluster_volumes.clusters.announce(before.cluster)  # wake the deploy that waits for the parts
 
     async def _replan(self, stored: StoredStackTransfer, observed: StackObservation) -> None:
         """Plan a queued backup again, because its stack has changed. It passes the same checks, or else fails."""
@@ -299,6 +301,8 @@ class StackTransferDriver:
                 if step.kind in APP_STEPS:
                     await self._app_jobs.create(app_order(stored, step))
                 elif step.kind in RESTIC_STEPS:
+                    if step.kind is StackStep.SEAL and step.tries:  # the last try may still hang in the repository
+                        await self._restic_jobs.remove(self._restic_order(stored, replace(step, tries=step.tries - 1)))
                     await self._restic_jobs.create(*(self._restic_order(stored, step) for step in batch))
                 elif step.kind in (StackStep.PREPARE, StackStep.VOLUMES):
                     await self._drive_volume_transfer(stored, step, work)

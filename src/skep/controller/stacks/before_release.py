@@ -25,6 +25,7 @@ from skep.planner.stacks.before_release import (
     AFTER_FAILURE,
     backup_for,
     is_outlasted,
+    lets_release_go_on,
     may_back_up_early,
     release_id,
     way_past,
@@ -126,13 +127,14 @@ class ReleaseBackups:
 
         The backup for a deploy that was replaced would save the data in the middle of this one.
         """
-        if (active := self.transfers.records.of(document.key.name).active) and active.release:
+        active = self.transfers.records.of(document.key.name).active
+        if active and active.release and not active.is_sealing:
             with suppress(NotFoundError, RefusedError):  # it has just ended
                 why = f"generation {document.generation} needs no backup"
                 await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
 
     async def _back_up(self, document: SpecDocument, failed: Deploy | None) -> Gated:
-        """Start or follow the deploy's backup. After its success, store the set and open the gate.
+        """Start or follow the deploy's backup. Once its parts are uploaded, store the set and open the gate.
 
         `failed` is the release that this deploy fixes, if any.
         """
@@ -143,12 +145,12 @@ class ReleaseBackups:
                 return await self._ask_for_stop(document, str(error))
         if transfer.state is TransferState.SKIPPED:
             return Gated(_SKIPPING)  # the next call opens the gate
+        if lets_release_go_on(transfer):
+            await self._store(document, with_backup(current_deploy(document), transfer, failed))
+            return OPEN
         if transfer.is_active:
             return Gated(": ".join(filter(None, (_BACKING_UP, transfer.message))))
-        if transfer.state is not TransferState.SUCCEEDED:
-            return await self._after_failure(document, transfer)
-        await self._store(document, with_backup(current_deploy(document), transfer, failed))
-        return OPEN
+        return await self._after_failure(document, transfer)
 
     async def _start(self, document: SpecDocument, *, follows_failure: bool) -> Gated:
         """Start the backup. Raises StopNeededError if it has no dump, and may not make the stop that its files need."""

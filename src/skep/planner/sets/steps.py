@@ -9,6 +9,9 @@ Each state is stored before anything is done for it, and all that is done can be
 - Only the *volume transfer*, an ordinary one of `planner/backups/`, stops services and overwrites their volumes.
 - A copy of a service gets a real volume only while that transfer has marked it as partial in a node label.
 - A set is sealed, and so counts as a backup, only after each of its parts was seen to succeed.
+
+A release does not wait for the seal if its backup has dumps, since those can be restored without one. The files from
+before the release cannot be saved again, so that seal is repeated after a failure.
 """
 
 import math
@@ -47,6 +50,9 @@ HEALTHY_S = 300.0
 
 BUILDS_S = 300.0
 """How long a sealed backup waits for its builds, and so keeps a restore waiting. They are saved anyway."""
+
+SEAL_S = LOCKED_S
+"""How long a seal is repeated after its release has gone on. No other transfer of the stack can start meanwhile."""
 
 _DUMP_STEPS = (StackStep.FETCH, StackStep.COPY, StackStep.LOAD, StackStep.VERIFY)
 """The steps of a restore that fail if a dump or its image cannot be used."""
@@ -135,7 +141,8 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
     if started != stored:
         return started
     if not waits:  # no step runs, because `_must_wait` holds the next one back
-        return Wait(f"waiting for repository {stored.transfer.repository}")
+        transfer = stored.transfer
+        return Wait(transfer.message if transfer.is_sealing else f"waiting for repository {transfer.repository}")
     return min(waits, key=lambda wait: wait.limit_s)
 
 
@@ -230,6 +237,8 @@ def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFac
             stored = _with_step(stored, replace(step, state="started"))
             if step.kind is StackStep.CLEAN:
                 stored = _with_result(stored, facts.now_s)
+            elif step.kind is StackStep.SEAL and stored.transfer.release and stored.saved_dumps:
+                stored = _with(stored, uploaded_s=stored.transfer.uploaded_s or facts.now_s)
     shown = next(iter(_deciding_steps(stored)), None)
     if shown is None or not stored.transfer.is_active:
         return stored
@@ -306,11 +315,20 @@ def _step_failed(
     stored: StoredStackTransfer, step: StoredStep, error: str, facts: StackTransferFacts, cause: Cause | None = None
 ) -> StoredStackTransfer:
     """Fail the transfer at this step. A failure after the seal or in the clean-up is only a warning."""
+    if step.kind is StackStep.SEAL and _may_seal_again(stored, cause, facts.now_s):
+        retry = replace(step, state="waiting", tries=step.tries + 1, retry_s=facts.now_s + RETRY_S)
+        return _with_step(_with(stored, message=f"about to try again: {error}"), retry)
     if step.kind is StackStep.BUILDS and stored.transfer.kind is BACKUP:
         return _done(stored.with_warning(f"its builds may not be saved yet, and skep keeps trying: {error}"), step)
     if step.kind is StackStep.CLEAN:
         return _ended(stored.with_warning(f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind, cause=cause), error)
+
+
+def _may_seal_again(stored: StoredStackTransfer, cause: Cause | None, now_s: float) -> bool:
+    """Whether a failed seal is repeated. A repository that is gone has taken the parts with it."""
+    transfer = stored.transfer
+    return transfer.is_sealing and cause is not Cause.NO_REPOSITORY and abs(now_s - transfer.uploaded_s) < SEAL_S
 
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
@@ -360,7 +378,8 @@ def why_not_cancellable(stored: StoredStackTransfer, volume_transfer: StoredTran
     """Why it is too late to cancel an active transfer, or ""."""
     if stored.has_begun(StackStep.CLEAN):
         return "it only has to clean up"
-    if stored.has_begun(StackStep.SEAL):
+    is_repeating_seal = stored.transfer.is_sealing and any(s.kind is StackStep.SEAL and s.tries for s in stored.steps)
+    if stored.has_begun(StackStep.SEAL) and not is_repeating_seal:
         return "its backup is complete"
     if stored.transfer.kind is RESTORE and volume_transfer and not volume_transfer.outcome:
         return volume_steps.why_not_cancellable(volume_transfer)
@@ -637,11 +656,18 @@ def _after_success(
         stored = _with_item(stored, replace(item, uploaded_bytes=outcome.added_bytes))
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
-    if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
+    if step.kind is StackStep.SEAL and _has_other_images(stored, facts.observed):
         stored = stored.with_warning(
             "the stack got other images during the backup, so its files may be from after that"
         )
     return _done(stored, step)
+
+
+def _has_other_images(stored: StoredStackTransfer, observed: StackObservation | None) -> bool:
+    """Whether a service has got another image during a backup, unless by the release beside its seal."""
+    if observed is None or (stored.transfer.is_sealing and observed.revision >= stored.transfer.release):
+        return False
+    return observed.images != dict(stored.images)
 
 
 def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) -> StoredStackTransfer:

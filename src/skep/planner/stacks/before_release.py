@@ -3,6 +3,8 @@
 A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
 The backup before a release may have only the dumps: see `planner/sets/dumps_only.py`. A stack without a dump waits
 for its files. If those need a stop, its deploy is held until a user agrees.
+
+A release with dumps goes on before its set is sealed. Its deploy then names only the dumps, until `with_sealed_sets`.
 """
 
 import hashlib
@@ -174,14 +176,16 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
     Only the newest set counts, because `keep` spares no other until the deploy has stored its ID.
     """
     own = next((transfer for transfer in record.transfers if transfer.id.startswith(release_id(revision))), None)
+    if own and own.is_sealing and abs(now_s - own.saved_s) > FRESH_S:
+        return None
     if own and own.state is not TransferState.SUCCEEDED:
         return own
     backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
     newest = next((backup for backup in backups if backup.state is TransferState.SUCCEEDED), None)
     last = own if own and own.dumps_only and own is newest else record.last_good
-    if last is None or abs(now_s - last.ended_s) > FRESH_S:  # `abs`: a clock may have been ahead
+    if last is None or abs(now_s - last.saved_s) > FRESH_S:  # `abs`: a clock may have been ahead
         return None
-    is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
+    is_inherited = 0 < last.release == revision.generation - 1 and last.saved_s > revision.when_s
     return last if is_inherited or (own and own.id == last.id) else None
 
 
@@ -197,9 +201,14 @@ def may_back_up_early(policy: StackPolicy | None, history: Sequence[Revision]) -
     return any(revision.deploy and revision.deploy.succeeded for revision in history[1:2])
 
 
+def lets_release_go_on(backup: StackTransfer) -> bool:
+    """Whether all that a release's backup saves is in the repository."""
+    return backup.is_sealing or backup.state is TransferState.SUCCEEDED
+
+
 def is_outlasted(backup: StackTransfer, copying_s: float) -> bool:
     """Whether a good backup is too old for a deploy whose builds were still being copied at this wall time."""
-    return backup.state is TransferState.SUCCEEDED and copying_s - backup.ended_s > AHEAD_OF_COPIES_S
+    return lets_release_go_on(backup) and copying_s - backup.saved_s > AHEAD_OF_COPIES_S
 
 
 def why_skipped(deploy: Deploy, backup: StackTransfer | None, *, follows_failure: bool) -> str:
@@ -224,6 +233,25 @@ def with_backup(deploy: Deploy, backup: StackTransfer, failed: Deploy | None) ->
     services = () if backup.is_complete else tuple(part.service for part in backup.parts if part.service)
     deploy = replace(deploy, set_id=backup.set_id, set_s=backup.set_s, set_repository=backup.repository)
     return replace(deploy, set_services=services)
+
+
+def with_sealed_sets(
+    history: Sequence[Revision], record: StackTransferRecord, policy: StackPolicy | None
+) -> tuple[Revision, ...]:
+    """Let the deploys that have gone on before a seal name their whole sets, as soon as those are sealed."""
+    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
+    sealed = {backup.set_id for backup in backups if backup.is_complete}
+
+    def completed(revision: Revision) -> Revision:
+        deploy = revision.deploy
+        is_due = deploy and deploy.set_services and deploy.set_id in sealed
+        return replace(revision, deploy=replace(deploy, set_services=())) if deploy and is_due else revision
+
+    revisions = tuple(map(completed, history))
+    if revisions == tuple(history) or not ((rollback := revisions[0].deploy) and rollback.data_note):
+        return revisions
+    note = data_note(record.stack, policy, revisions[1:], rollback.restores) or rollback.data_note
+    return (replace(revisions[0], deploy=replace(rollback, data_note=note)), *revisions[1:])
 
 
 def kept_note(failed: Deploy) -> str:

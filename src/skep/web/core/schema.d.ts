@@ -261,6 +261,7 @@ export interface DeployView {
   backupId: string;
   backupSeconds: number;
   dumpsOnly: boolean;
+  isSealing: boolean;
   serving: Array<string>;
   restored: Array<string>;
   cannotUndo: string;
@@ -1757,6 +1758,7 @@ export interface StackTransfer {
   isFrequent: boolean;
   cause: Cause | null;
   unsaved: Array<string>;
+  uploadedSeconds: number;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
