@@ -64,7 +64,7 @@ class Site:
     def install(self) -> None:
         """Bring the hosts from Docker alone to the album's first release."""
         _extend_project(self.project)
-        self.project.move_in()
+        self.project.move_in(has_samples=False)
         self.set_variable(0)
         self.write_order(self.order)
         create_repository(self.project.outside.bucket, self._password)
@@ -126,11 +126,16 @@ def use_checkout(computer: Laptop, checkout: Path) -> None:
 
 
 def _extend_project(project: DjangoProject) -> None:
-    """Give the project a worker, compiled libraries, and a variable that visitors can see."""
+    """Give the project a worker, compiled libraries, and a variable that visitors can see.
+
+    It loses its sample of a password, because the `skep add` of 0.8.0 has no option for that.
+    """
     edits = (
         ("Dockerfile", "WORKDIR", f"{COMPILE}\nWORKDIR"),
         ("compose.yaml", "\n  migrate:\n", f"\n{WORKER}  migrate:\n"),
         ("compose.yaml", "    SITE_URL:", f"    {VARIABLE}: ${{{VARIABLE}:-0}}\n    SITE_URL:"),
+        ("compose.yaml", ":-django-insecure-sample", ""),
+        (".env", "DB_PASSWORD=", f"SECRET_KEY={os.urandom(32).hex()}\nDB_PASSWORD="),
         ("album/urls.py", "str(RELEASE)", f"str(RELEASE) + ' ' + os.environ['{VARIABLE}']"),
     )
     for path, old, new in edits:
