@@ -52,6 +52,7 @@ from skep.model.maintenance import PortReply
 from skep.model.spec import Allocation
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
+from skep.model.stop_signals import StopTarget
 from skep.model.unsaved import FillPart, Listing
 from skep.model.urls import UrlCheck, UrlReply
 
@@ -178,6 +179,10 @@ class ContainerFileAccess(Protocol):
         """Remove the volume of an unfinished `fill`."""
 
 
+NEVER_KILL = -1
+"""The grace period without a limit."""
+
+
 class Engine(Protocol):
     """One Docker Engine, or a Swarm through one of its managers. Bodies are those of the Engine API."""
 
@@ -301,7 +306,10 @@ class Engine(Protocol):
 
     async def start_container(self, container: str) -> None: ...
     async def stop_container(self, container: str, grace_s: int | None) -> None:
-        """Send TERM, then KILL after `grace_s` (None: the container's own). Succeeds if it is stopped or missing."""
+        """Send its stop signal, and wait for its end. Succeeds if it is stopped or missing.
+
+        It is killed after `grace_s`, which may be NEVER_KILL, or None for the container's own.
+        """
 
     async def set_cpu_shares(self, container: str, shares: int) -> None:
         """Set a container's weight for busy CPUs, which is 1024 by default. Succeeds if it is stopped or missing."""
@@ -395,6 +403,14 @@ class InspectsContainers(Protocol):
 
     async def rename_container(self, container: str, name: str) -> None:
         """Rename without a restart. ConflictError if the name is taken."""
+
+
+@runtime_checkable
+class ListsProcesses(Protocol):
+    """Engines that can list a container's processes."""
+
+    async def stop_target(self, container: str) -> StopTarget | None:
+        """The processes and the stop signal of a container. None unless it runs."""
 
 
 @runtime_checkable

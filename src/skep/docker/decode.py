@@ -45,6 +45,7 @@ from skep.model.errors import (
 from skep.model.json import JsonObject, value_at
 from skep.model.phrases import failed_on
 from skep.model.runs import RUN_LABEL
+from skep.model.stop_signals import ContainerProcess, StopTarget
 from skep.model.swarm_errors import MANAGER_FAULTS
 from skep.model.text_cache import cache_recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
@@ -562,6 +563,7 @@ class _HealthAnswer(Struct, rename="pascal"):
 
 class _StateAnswer(Struct, rename="pascal"):
     status: str = ""
+    pid: int = 0
     exit_code: int = 0
     started_at: str = ""
     oom_killed: bool = field(name="OOMKilled", default=False)
@@ -570,6 +572,7 @@ class _StateAnswer(Struct, rename="pascal"):
 
 class _ConfigAnswer(Struct, rename="pascal"):
     image: str = ""
+    stop_signal: str = ""
     labels: dict[str, str] | None = None
 
 
@@ -598,6 +601,22 @@ class InspectAnswer(Struct, rename="pascal"):
     config: _ConfigAnswer = field(default_factory=_ConfigAnswer)
     network_settings: _InspectedNetwork = field(default_factory=_InspectedNetwork)
     mounts: list[_MountAnswer] | None = None
+
+
+PS_ARGUMENTS = "-o pid,ppid,comm"
+"""The columns of a `TopAnswer`. The engine runs the host's `ps`."""
+
+
+class TopAnswer(Struct, rename="pascal"):
+    """GET /containers/ID/top."""
+
+    processes: list[tuple[str, str, str]] | None = None
+
+
+def read_stop_target(inspected: InspectAnswer, top: TopAnswer) -> StopTarget:
+    """The processes and the stop signal of a running container."""
+    processes = [ContainerProcess(int(id), int(parent_id), name) for id, parent_id, name in top.processes or ()]
+    return StopTarget(processes, inspected.state.pid, inspected.config.stop_signal or "SIGTERM")
 
 
 def read_inspected(answer: InspectAnswer) -> Container:

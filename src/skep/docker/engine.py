@@ -69,6 +69,7 @@ from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.layers import Blob
 from skep.model.state import Role
+from skep.model.stop_signals import StopTarget
 from skep.ports import ContainerFileAccess, DataVolumes
 from skep.specs.endpoints import ssh_target
 from skep.system.http_client import MIB
@@ -574,6 +575,16 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         except NotFoundError:
             return None
         return found if container in (found.id, found.name) else None
+
+    async def stop_target(self, container: str) -> StopTarget | None:
+        path = f"containers/{quote(container)}"
+        query = [("ps_args", decode.PS_ARGUMENTS)]
+        try:
+            top = await self._http.read(f"list the processes of {container}", f"{path}/top", decode.TopAnswer, query)
+            inspected = await self._http.read(f"inspect {container}", f"{path}/json", InspectAnswer)
+        except (NotFoundError, ConflictError):
+            return None
+        return decode.read_stop_target(inspected, top) if inspected.state.status == "running" else None
 
     async def container_origin(self, container: str) -> ContainerOrigin | None:
         """The inspected container with its image's settings, or None if either is gone.

@@ -346,6 +346,7 @@ class Desired:
     stopped: the workload is stopped. Its members are stopped and kept, and nothing else is done.
     halted: why it is `stopped`, if that is for one of its volumes and not a user's request.
     awaited: a deploy waits for this Swarm service to complete.
+    needed: other services or visitors wait for the start of this Swarm service.
 
     Six fields say why the newest spec does not simply run:
 
@@ -411,6 +412,7 @@ class Desired:
     stopped: bool = False
     halted: str = ""
     awaited: bool = False
+    needed: bool = False
 
 
 class Phase(StrEnum):

@@ -36,7 +36,7 @@ CONVERGING_S = 1.0
 """Poll interval for an object that has not converged. Swarm has no task events."""
 
 AWAITED_S = 0.2
-"""Poll interval for a job that a deploy waits for, during its first SHORT_JOB_S."""
+"""Poll interval for a job or a start that others wait for, during its first SHORT_JOB_S."""
 
 SHORT_JOB_S = 10.0
 """Most migrations take less. A longer one gains little from frequent polls."""
@@ -331,7 +331,17 @@ def _poll_s(draft: Draft) -> float | None:
         return _poll_numbered_s(draft)
     if job := _awaited_job(draft.census):
         return AWAITED_S if max(job.well_s, job.sick_s) < SHORT_JOB_S else CONVERGING_S
-    return None if _is_at_rest(draft) else CONVERGING_S
+    if _is_at_rest(draft):
+        return None
+    return AWAITED_S if _has_awaited_start(draft.census) else CONVERGING_S
+
+
+def _has_awaited_start(census: Census) -> bool:
+    """Whether a needed service has just begun to start or to replace its containers, and none has crashed."""
+    if not census.desired.needed or census.desired.stopped:
+        return False
+    changing = (member for member in census.staying if member.updated < member.wanted or member.stopping)
+    return any(max(member.well_s, member.sick_s) < SHORT_JOB_S and not member.crash for member in changing)
 
 
 def _awaited_job(census: Census) -> Member | None:

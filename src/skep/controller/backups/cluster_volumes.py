@@ -23,6 +23,7 @@ from skep.controller.repository.stack_history import running_revisions
 from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
+from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.controller.workloads.swarm.stops import needs_stop, unended
@@ -97,6 +98,7 @@ class ClusterVolumes:
     images: DatabaseImages
     stops: StopChecks
     freezes: NodeFreezes
+    early_stops: EarlyStops
 
     # --- Requests
 
@@ -284,6 +286,7 @@ class ClusterVolumes:
             and has_unsettled_template(document, record),
             is_unsettled=document.removed or (has_replicas and not is_unmanaged and not has_noticed),
             is_bystander=not disturbs(stored, spec),
+            has_domain=bool(spec.stack and spec.stack.options.domains),
         )
 
     async def _runs_once(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> bool:
@@ -315,6 +318,7 @@ class ClusterVolumes:
         transfer = stored.transfer
         nodes = watched_nodes(stored)
         data = await self.read(transfer.cluster, transfer.volumes, declared)
+        data = replace(data, tasks=self.early_stops.with_ends(data.tasks))
         pins = [pin for volume in transfer.volumes if (pin := site_of(data, volume).pin)]
         homes = {pin.volume: pin.node_id for pin in pins}
         services = _mounting_services(stored, data)

@@ -52,6 +52,7 @@ NOT_HELD = "NotHeld"
 """The reason of the event that a hold has failed some visitors, although no plan could know that."""
 
 POLL_S = 0.5
+WITHDRAWAL_POLL_S = 0.1
 
 
 @dataclass(slots=True)
@@ -246,6 +247,18 @@ class Holds:
             placed_s = self._clock.monotonic_s() - age_s
             blackout = with_update(None, [task for task in tasks if task.created_s < found.created_s], placed_s)
             self._follow(_Hold(Held(cluster, service, options), placed_s, blackout=blackout))
+
+    async def until_withdrawn(self, service: str) -> bool:
+        """Wait until no proxy can connect to the held service. False if a proxy cannot tell, or the hold has ended."""
+        while (hold := self._holds.get(service)) and self.is_holding(service):
+            proxies = await self._checks.proxies.of(hold.held.cluster, service) or ()
+            connections = await self._checks.connections(hold.held)
+            if not proxies or len(connections) < len(proxies):
+                return False
+            if not any(connections.values()):
+                return True
+            await self._clock.sleep(WITHDRAWAL_POLL_S)
+        return False
 
     # --- The end
 

@@ -53,6 +53,7 @@ class BackupFeature(Feature):
             core.database_images,
             StopChecks(core.finds, core.previous_logs.save),
             NodeFreezes(world.clusters, core.node_engines.login_of, world.freezer),
+            core.early_stops,
         )
         self.cluster_volumes = cluster_volumes
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)

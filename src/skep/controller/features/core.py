@@ -60,6 +60,7 @@ from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.unsaved.search import FileSearch
 from skep.controller.unsaved.sources import FillSources
 from skep.controller.volume_pins import Pins
+from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.kept_logs import LogNodes
@@ -130,6 +131,7 @@ class Core(Feature):
             catalog, world.plugins, world.static, world.engines, endpoints, roster, observations, self.reach
         )
         self.node_engines = engines
+        self.early_stops = EarlyStops(engines.if_known)
         self.database_images = DatabaseImages(observations, clusters, world.static, engines.of_node)
         self.pins = Pins(
             store, catalog, clusters, self.event_log, engines.if_known, engines.machine_of, world.shared_volumes

@@ -233,6 +233,7 @@ class Objects:
             core.pins,
             self._request_holds,
             core.unsaved,
+            core.early_stops,
         )
         containers = ContainerBackend(
             world.static,

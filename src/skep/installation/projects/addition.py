@@ -22,6 +22,7 @@ from skep.installation.projects.routing import balancer_settings
 from skep.installation.projects.samples import sample_questions, supply_database_urls, take_samples
 from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
 from skep.installation.projects.trial import check_draft, read_draft
+from skep.model.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.model.json import JsonObject
@@ -40,7 +41,7 @@ FILES_INTERVAL = "1h"
 """The `every` of a stack with a dump, and of one with only files. A backup of changed files freezes their writers."""
 
 START_INTERVAL = "250ms"
-"""The pause between the first health checks of the service with the domain. It gets no visitor until one passes."""
+"""The pause between the first health checks of a routed service or a database. Swarm hides it until one passes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,10 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     for domain, route in domains.items():
         settings = draft.own_section("services", route.service, EXTENSION)
         settings.update(domain=domain, port=route.port, **balancer_settings(decisions.project, route))
-        _check_start_often(draft, find_containers(decisions.project, decisions.answers)[route.service])
+    routed = {route.service for route in domains.values()}
+    for name, container in find_containers(decisions.project, decisions.answers).items():
+        if name in routed or is_data_store(container.image):
+            _check_start_often(draft, container)
     check_draft(draft, destination.defaults)
     supply_hidden_samples(draft, decisions.answers)
     first = read_draft(draft, destination.defaults)

@@ -78,15 +78,30 @@ def in_start_order(names: Collection[str], dependants: Sequence[Dependant]) -> l
     return [name for name in TopologicalSorter(graph).static_order() if name in names]
 
 
+def queued_at_stop(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
+    """The workloads that run on when the stop begins."""
+    return tuple(sorted({*needed_by(stored.dependants), *_awaiting_workers(stored, observed)}))
+
+
+def _awaiting_workers(stored: StoredTransfer, observed: TransferObservation) -> set[str]:
+    """The workloads with a domain, while a *worker* runs: a dependant without a domain, on which nothing depends.
+
+    A worker may need long to finish its job, and visitors need not wait for that.
+    """
+    with_domain = {user.name for user in observed.users if user.has_domain}
+    workers = {dependant.name for dependant in stored.dependants} - {*needed_by(stored.dependants)} - with_domain
+    return with_domain if any(user.name in workers and user.may_run for user in observed.users) else set()
+
+
 def queued_to_stop(stored: StoredTransfer, observed: TransferObservation) -> tuple[str, ...]:
-    """The workloads that must go on running, because a direct or indirect dependant has not stopped yet.
+    """The workloads that must go on running, because a worker, or a direct or indirect dependant, has not stopped.
 
     An idle workload, such as a completed job, leaves the queue at once. So it takes notice of the stop while its
     dependants are still stopping, and adds nothing to the outage.
     """
     running = {*stored.queued, *(user.name for user in observed.users if user.may_run)}
     idle = {user.name for user in observed.users if not (user.is_wanted or user.is_active)}
-    needed = _all_needed_by(running, stored.dependants)
+    needed = _all_needed_by(running, stored.dependants) | _awaiting_workers(stored, observed)
     return tuple(name for name in stored.queued if name in needed and name not in idle)
 
 

@@ -25,6 +25,7 @@ class VolumeUser:
     is_bystander: it stops only because it depends on a user.
     is_starting: it has a container that is not healthy yet.
     has_given_up: its tasks have ended for good. It gets no stop and no start, since it may be a job that has failed.
+    has_domain: it serves visitors.
     """
 
     name: str
@@ -38,6 +39,7 @@ class VolumeUser:
     is_bystander: bool = False
     is_starting: bool = False
     has_given_up: bool = False
+    has_domain: bool = False
 
     @property
     def may_run(self) -> bool:

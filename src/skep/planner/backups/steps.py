@@ -232,8 +232,7 @@ def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
 def _queued_in(step: TransferStep, stored: StoredTransfer) -> tuple[str, ...]:
     """The workloads that must wait for their turn by `depends_on` when this step begins."""
     if step is TransferStep.STOP:
-        # On the way back, no further workload is stopped.
-        return stored.queued if stored.outcome else dependency_order.needed_by(stored.dependants)
+        return stored.queued  # `_begin_stop` fills the queue. On the way back, no further workload is stopped.
     if step is TransferStep.START:
         return dependency_order.queued_at_start(stored)
     return ()
@@ -404,7 +403,8 @@ def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     for name in given_up(stored, observed):
         halted = _with_warning(halted, f"{name} had ended, and stays so. To run it, deploy its stack again")
     halted = _with_view(halted, services=stopped_services(stored, observed))
-    return _if_stop_is_harmless(stored, facts, _next_step(halted, facts.now_s))
+    stopping = replace(_next_step(halted, facts.now_s), queued=dependency_order.queued_at_stop(stored, observed))
+    return _if_stop_is_harmless(stored, facts, stopping)
 
 
 def _stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:

@@ -13,6 +13,7 @@ The other files each add one behaviour that Swarm lacks:
 
 - `canary.py` tests a release on one extra replica, and `undo.py` restores the old template after a failed one.
 - `handover.py` lets a container that writes data end before its successor starts.
+- `early_stops.py` sends a stop signal without Swarm's pause, where that cuts no work short.
 - `start_races.py` repeats a start that Docker has failed by chance.
 - `completions.py` keeps repairs from running a completed service again, and `stops.py` judges a user's stop.
 - `group_readiness.py` and `group_images.py` wait while groups change their machines, or copy the image to them.

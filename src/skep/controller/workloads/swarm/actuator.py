@@ -24,7 +24,7 @@ from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
-from skep.model.engine import Service, Task, is_job
+from skep.model.engine import WANTED_STATES, Service, Task, is_job
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -373,7 +373,7 @@ class ServiceActuator:
         spec = self.pins.hidden(with_nodes_allowed(found.spec, await drained_nodes(engine, found)))
         spec = without_stop(spec, self.workload.spec.count)
         self._is_leaving = bool(excluded_nodes(found.spec))
-        self._live = found, await service_pages.tasks_of(engine, found)
+        self._live = found, self._with_ends(await service_pages.tasks_of(engine, found))
         tasks = await self._explained(engine, service_status.current_run(*self._live))
         is_sent = self.workload.has_sent(desired.fingerprint)
         repair = start_races.repair_of(self.workload, found, tasks, self._clock.wall_s()) if is_sent else None
@@ -382,6 +382,11 @@ class ServiceActuator:
         state = "updating" if repair else service_status.update_state(self.workload.spec, found, tasks)
         self._observed = replace(found, spec=spec, update_state=state)
         return self._observed, await self._with_interruptions(engine, found, tasks)
+
+    def _with_ends(self, tasks: Sequence[Task]) -> Sequence[Task]:
+        """The tasks with the ends that skep has seen ahead of Swarm."""
+        early_stops = self.workload.early_stops
+        return early_stops.with_ends(tasks) if early_stops else tasks
 
     async def _with_interruptions(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
         """Mark the tasks that a restart of Docker has ended. A recorded completion stands."""
@@ -590,6 +595,8 @@ class ServiceActuator:
                 await send_update(
                     engine, found, with_stop({**found.spec, "Labels": labels}), may_rerun=True, tasks=tasks
                 )
+                if early_stops := self.workload.early_stops:
+                    await early_stops.signal(self.workload.cluster, engine, found, tasks)
 
         await self._on_newest(engine, send)
 
@@ -840,7 +847,7 @@ class ServiceActuator:
         if workload.request_holds and workload.spec.stack:
             options = workload.spec.stack.options
             await workload.request_holds.before_update(workload.cluster, found, tasks, spec, options)
-        await handover.make_way(engine, found, tasks, spec, may_rerun=may_rerun)
+        await handover.make_way(engine, found, self._with_ends(tasks), spec, may_rerun=may_rerun)
         try:
             is_sent = await send_update(engine, found, spec, login, may_rerun=may_rerun, tasks=tasks)
         except RecreateRequiredError:
@@ -859,6 +866,24 @@ class ServiceActuator:
             generation = workload.owner.generation
             now_s = self._clock.monotonic_s()
             workload.returning_drift.repaired(workload.spec.key, generation, undone, now_s)
+        if is_sent and replaces_tasks(found.spec, spec):
+            await self._signal_replaced(found, tasks)
+
+    async def _signal_replaced(self, found: Service, tasks: Sequence[Task]) -> None:
+        """Let the old containers of a held service shut down during Swarm's pause, once no request can reach them."""
+        workload, engine = self._ready()
+        holds = workload.request_holds
+        if not (workload.early_stops and holds and holds.is_holding(found.name)):
+            return
+
+        async def is_due(task: Task) -> bool:
+            if not await holds.until_withdrawn(found.name):
+                return False
+            listed = await engine.tasks({"service": [found.id]})
+            return any(one.id == task.id and one.desired_state not in WANTED_STATES for one in listed)
+
+        if sum(task.runs for task in tasks) == 1:
+            await workload.early_stops.signal(workload.cluster, engine, found, tasks, is_due)
 
     def _may_remove(self, found: Service) -> bool:
         """Whether the service may be removed to change its Mode. Adoption never removes a service."""

@@ -33,6 +33,7 @@ from skep.controller.workloads.swarm.actuator import (
     is_stopping,
     service_named,
 )
+from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import Readiness, has_unsettled_template
@@ -126,6 +127,7 @@ class ServiceBackend:
         pins: Pins | None = None,
         request_holds: RequestHolds | None = None,
         unsaved: UnsavedRecords | None = None,
+        early_stops: EarlyStops | None = None,
     ) -> None:
         self._readiness = readiness
         self._mark_of_login = mark_of_login
@@ -141,6 +143,7 @@ class ServiceBackend:
         self._pins = pins
         self._request_holds = request_holds
         self._unsaved = unsaved
+        self._early_stops = early_stops
         self._timers = timers
         self._results = LastResults()
         self._returning_drift = ReturningDrift()
@@ -200,6 +203,7 @@ class ServiceBackend:
             applied=record.ledger.applied,
             is_job=spec.restart.once or (spec.restart.is_one_shot and not service_spec.serves(spec)),
             request_holds=self._request_holds,
+            early_stops=self._early_stops,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))

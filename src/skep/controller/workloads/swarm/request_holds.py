@@ -16,5 +16,11 @@ class RequestHolds(Protocol):
     ) -> None:
         """Return once the requests of `live` will wait through its update to `spec`, or once that proves impossible."""
 
+    def is_holding(self, service: str) -> bool:
+        """Whether all visitors of the service wait if it has no container."""
+
+    async def until_withdrawn(self, service: str) -> bool:
+        """Wait until no proxy sends new requests to the held service's containers. False if that cannot be seen."""
+
     async def end(self, cluster: str, live: Service) -> None:
         """Remove the service's hold, if it has one, because no successor will come."""

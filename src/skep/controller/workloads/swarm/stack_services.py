@@ -284,7 +284,7 @@ class StackServices:
             released=released_fields(document, record, spec),
         )
         deploy = replace(deploy, is_shelved=_is_shelved(workload, deploy, document, stack))
-        desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold)
+        desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold, needed=_is_needed(spec, stack))
         desired = _for_job(desired, workload, deploy, stack)
         actuator = StackServiceActuator(
             workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
@@ -349,6 +349,14 @@ def _with_role(workload: ServiceWorkload, document: SpecDocument, stack: SpecDoc
         is_job=is_job,
         is_spent=is_job and not (stack and stack_jobs.is_deploying(stack, document)),
     )
+
+
+def _is_needed(spec: WorkloadSpec, stack: SpecDocument | None) -> bool:
+    """Whether the service has a domain, or another one depends on it."""
+    origin = origin_of(spec)
+    services = stack_of(stack.spec).contents.services if stack and not stack.fault else ()
+    needs = (need for service in services for need in service.depends_on)
+    return bool(origin.options.domains) or any(need.service == origin.service for need in needs)
 
 
 def _is_shelved(

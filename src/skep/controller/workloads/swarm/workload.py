@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from skep.controller.workloads.ownership import Owner
+from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
@@ -80,6 +81,7 @@ class ServiceWorkload:
     is_job: bool = False
     is_spent: bool = False
     request_holds: RequestHolds | None = None
+    early_stops: EarlyStops | None = None
 
     def has_sent(self, fingerprint: str) -> bool:
         """Whether the newest generation has reached the service, with this fingerprint."""
