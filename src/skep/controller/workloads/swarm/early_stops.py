@@ -22,6 +22,9 @@ from skep.system.logs import log
 PAUSE_S = 2.0
 """The sleep of Swarm's nodes, `defaultGossipConvergeDelay` in Docker's source. After it, skep is no longer ahead."""
 
+IsDue = Callable[[Task], Awaitable[bool]]
+"""Waits until a task may get its signal. False leaves the task to Swarm."""
+
 
 class EarlyStops:
     """Signals the containers that Swarm is stopping, and remembers their ends.
@@ -40,36 +43,34 @@ class EarlyStops:
         manager: Engine,
         service: Service,
         tasks: Sequence[Task],
-        is_due: Callable[[Task], Awaitable[bool]] | None = None,
+        is_due: IsDue | None = None,
     ) -> None:
         """Signal the running `tasks` that Swarm has been told to stop, and wait a moment for their ends.
 
-        `is_due` waits until a task may get its signal. Any failure leaves the task to Swarm.
+        Any failure leaves the task to Swarm.
         """
         running = [task for task in tasks if task.runs and task.container_id]
         if running and value_at(service.spec, "Mode", "Replicated") is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(PAUSE_S):
-                    await asyncio.gather(*(self._signal(cluster, manager, task, is_due) for task in running))
+                    await asyncio.gather(*(self._signal(cluster, manager, service, task, is_due) for task in running))
         while len(self._has_ended) > REMEMBERED_MAX:
             del self._has_ended[next(iter(self._has_ended))]
 
-    async def _signal(
-        self, cluster: str, manager: Engine, task: Task, is_due: Callable[[Task], Awaitable[bool]] | None
-    ) -> None:
+    async def _signal(self, cluster: str, manager: Engine, service: Service, task: Task, is_due: IsDue | None) -> None:
         try:
             nodes = await manager.nodes({"id": [task.node_id]})
             engine = await self._engine_of(cluster, nodes[0]) if nodes else None
             if engine and await _may_signal(engine, task) and (is_due is None or await is_due(task)):
+                log.info("signalling a container ahead of Swarm", service=service.name, task=task.id)
                 self._has_ended[task.id] = False
                 await engine.stop_container(task.container_id, NEVER_KILL)
                 container = await engine.container(task.container_id)
                 self._has_ended[task.id] = container is None or container.state == "exited"
-                log.info("signalled a container ahead of Swarm", container=task.container_id[:12])
         except StaleTermError:
             raise
         except SkepError as error:
-            log.debug("cannot signal a container ahead of Swarm", container=task.container_id[:12], error=str(error))
+            log.debug("cannot signal a container ahead of Swarm", service=service.name, error=str(error))
 
     def with_ends(self, tasks: Sequence[Task]) -> Sequence[Task]:
         """The tasks, where each that has ended after its early signal is shut down.
