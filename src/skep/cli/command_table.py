@@ -725,6 +725,7 @@ COMMANDS = (
             argument("names", metavar="[STACK]...", many=True, required=False, completes="stack"),
             *ASKING,
             switch("no_build", "--no-build", help="Keep the running builds. Needs no source."),
+            switch("no_watch", "--no-watch", help="End once the new version serves. The server goes on watching it."),
             switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer copy of the folder."),
             switch("adopt", "--adopt", help="Take over running services of these stacks."),
             switch("prune", "--prune", help="Remove the services that are no longer in the stacks' files."),

@@ -34,6 +34,7 @@ from skep.cli.tables import (
     troubled_services,
 )
 from skep.cli.url_wait import UrlWait
+from skep.cli.watched import is_watched, watch_note
 from skep.model import suggest
 from skep.model.durations import duration_text
 
@@ -186,6 +187,7 @@ class Goal:
     fails if another change supersedes it. stopped: whether it must be stopped or must run; None accepts either.
     is_release: the command has started a deploy of a stack. is_rollback: that deploy is a rollback.
     told: the notes of its plan, which the wait does not repeat.
+    until_serving: it is enough that a stack's new version serves, although the server still watches it.
     """
 
     key: str
@@ -197,6 +199,7 @@ class Goal:
     is_release: bool = False
     is_rollback: bool = False
     told: tuple[str, ...] = ()
+    until_serving: bool = False
 
 
 DELETIONS = frozenset({"removed", "freed"})
@@ -219,6 +222,7 @@ def _goal(change: ChangeView, count: bool) -> Goal:
         is_release=bool(plan) and change["change"] != "unchanged",
         is_rollback=bool(plan and plan.get("restores")),
         told=tuple(plan.get("notes", ())) if plan else (),
+        until_serving=bool(plan and plan.get("restores")),
     )
 
 
@@ -253,7 +257,9 @@ def wait_for(
         views = _views(client)
         waited_s = time.monotonic() - began_s if timeout_s else math.inf
         lines = [
-            _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
+            _superseded(goal, views.get(goal.key), rivals)
+            or _serving(goal, views.get(goal.key))
+            or judge(goal, views.get(goal.key), waited_s)
             for goal in wanted
         ]
         is_rolled_out = all(line.done for line in lines)  # one of the objects may be the proxy
@@ -288,6 +294,9 @@ def wait_for(
         tell(f"skep: warning: {warning}")
     _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
+    for goal in wanted:
+        if goal.until_serving and is_watched(views[goal.key]):
+            tell(watch_note(views[goal.key], is_rollback=goal.is_rollback))
 
 
 def _late_urls(client: Client, wanted: Sequence[Goal], views: Mapping[str, KeyView], urls: UrlWait) -> CommandError:
@@ -482,6 +491,13 @@ def _superseded(goal: Goal, view: KeyView | None, rivals: CompetingChanges) -> P
     return (
         ProgressLine(goal.key, f"{view['ready']}/{view['desired']}", "Replaced", cause, failed=True) if cause else None
     )
+
+
+def _serving(goal: Goal, view: KeyView | None) -> ProgressLine | None:
+    """A done line if the goal need not await the watch of its stack, and only that is left. Otherwise None."""
+    if not (goal.until_serving and view and view["generation"] == goal.generation and is_watched(view)):
+        return None
+    return ProgressLine(goal.key, "-", "Serving", "", done=True)
 
 
 def judge(goal: Goal, view: KeyView | None, waited_s: float = math.inf) -> ProgressLine:

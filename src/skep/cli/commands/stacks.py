@@ -24,6 +24,7 @@ from skep.cli.responses import (
 )
 from skep.cli.spec_files import FILES_TIMEOUT_S
 from skep.cli.wait import check_detach
+from skep.cli.watched import await_watch
 
 
 class _Replica(MemberView):
@@ -195,6 +196,8 @@ def rollback(
     Restores the services, configs and secrets of that deploy as a new generation, and prints the changes. The data in
     volumes is not restored. `skep stack history` lists the generations.
 
+    With --wait, it ends once the stack serves again. The server goes on watching it, and reports a crash as a problem.
+
     \b
     Examples:
       skep stack rollback shop --dry-run
@@ -206,6 +209,8 @@ def rollback(
     if dry_run:
         report_dry_run([client.post(f"{path}/plan", body, FILES_TIMEOUT_S, returns=PlanView)], form)
     else:
+        if to is None:
+            await_watch(client, name, timeout_s, only_rollback=True)
         change = client.post(path, body, FILES_TIMEOUT_S, returns=ChangeView)
         report_changes(client, [change], wait, timeout_s, form, quiet=quiet)
 

@@ -151,7 +151,7 @@ def _deployable_settings(secrets: Secrets) -> FolderSettings:
 
 
 def _options(
-    *, pull: bool, adopt: bool, prune: bool, no_backup: bool, no_build: bool, rollback_on_failure: bool
+    *, pull: bool, adopt: bool, prune: bool, no_backup: bool, no_build: bool, no_watch: bool, rollback_on_failure: bool
 ) -> StackOptions:
     return StackOptions(
         why="skep deploy --no-build" if no_build else "skep deploy",
@@ -162,6 +162,7 @@ def _options(
         pull=Pull.TOO if pull else Pull.NO,
         builds_again=not no_build,
         no_build=no_build,
+        no_watch=no_watch,
     )
 
 

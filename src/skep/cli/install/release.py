@@ -195,7 +195,8 @@ class ApiRelease:
         if failures := found.not_running():
             raise CommandError("\n".join(failures))
         untouched = sorted(found.generations.keys() - delivered.deployed)
-        if goals := [Goal(f"stack/{name}", found.generations[name]) for name in untouched]:
+        no_watch = self.options.no_watch
+        if goals := [Goal(f"stack/{name}", found.generations[name], until_serving=no_watch) for name in untouched]:
             wait_for(self._client, goals, self.options.timeout_s, names_domains=False, narrator=self._steps)
 
     def domain_lines(self) -> list[str]:

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.repository.stack_jobs import is_job
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.status.views import has_stopping_replica
 from skep.model.spec import Key, Kind
@@ -25,6 +26,7 @@ from skep.planner.releases.trials import (
     advanced,
     is_guarded,
     judge_trial,
+    lacks_last_probe,
     look_due_s,
     needs_probe,
 )
@@ -58,13 +60,14 @@ class _Memory:
     """The times of a generation's trial. Crashes count for containers that start after the wall time `calm_s`.
 
     behind: the workloads of other stacks whose domains test the stack's changed proxy.
-    open: the services that have not passed.
+    candidates: the services that the trial checks. open: those that have not passed.
     """
 
     generation: int
     times: TrialTimes = field(default_factory=TrialTimes)
     calm_s: float = 0.0
     behind: Sequence[Key] = ()
+    candidates: Sequence[Candidate] = ()
     open: Sequence[Candidate] = ()
 
 
@@ -131,10 +134,13 @@ class Trials:
         now_s = self._clock.monotonic_s()
         is_pruning = facts.prune and not all(service.declared for service in facts.services)
         is_rolled_out = len(settled) == len(running) and not is_pruning
-        found = TrialFacts(tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s)
+        found = TrialFacts(
+            tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s, self._are_all_up(document, facts)
+        )
         memory.times = advanced(memory.times, found)
         services = _with_untried(facts.services, changes.keys() & domains.keys())
         trial = judge_trial(found, memory.times)
+        memory.candidates = candidates
         memory.open = [candidate for candidate in candidates if candidate.name in trial.statuses]
         return replace(facts, services=services, trial=trial)
 
@@ -150,8 +156,10 @@ class Trials:
                 self._wake(own)
             if now_s < due_s:
                 left_s = min(left_s, due_s - now_s)
-            if needs_probe(candidate, memory.times, now_s):
-                for key in (own, *memory.behind):
+        for candidate in memory.candidates:
+            is_due = candidate in memory.open and needs_probe(candidate, memory.times, now_s)
+            if is_due or lacks_last_probe(candidate, memory.times):
+                for key in (workload_key(stack.name, candidate.name), *memory.behind):
                     self._awaited[key.name] = stack
                     self.domains.hurry(key)
         return left_s
@@ -196,6 +204,21 @@ class Trials:
             probed_s=self.domains.probed_s(key) if names else math.inf,
             has_old_containers=has_stopping_replica(self._observations.seen(key)),
         )
+
+    def _are_all_up(self, document: SpecDocument, facts: StackFacts) -> bool:
+        """Whether each service runs this deploy's spec, and each of its jobs has completed."""
+        declared = stack_of(document.spec).contents.services
+        jobs = {service.name for service in declared if is_job(service.name, service, document.history)}
+
+        def is_up(service: ServiceFacts) -> bool:
+            view = service.view
+            if view is None or service.stop or service.generation != facts.generation:
+                return False
+            if service.name in jobs:
+                return view.converged and view.completed >= view.desired
+            return view.converged or self._is_replaced(workload_key(document.key.name, service.name), view.generation)
+
+        return all(is_up(service) for service in facts.services if service.declared and not service.is_kept_job)
 
     def _is_replaced(self, key: Key, generation: int) -> bool:
         """Whether all replicas of a Swarm service are new and healthy. It converges only after Swarm's monitor."""

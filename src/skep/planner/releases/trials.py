@@ -54,12 +54,17 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class TrialFacts:
-    """The inputs of a trial. `is_rolled_out`: all services of the stack have converged on this deploy."""
+    """The inputs of a trial.
+
+    is_rolled_out: all services of the stack have converged on this deploy.
+    are_all_up: all are healthy on this deploy, although Swarm may still monitor them, and its jobs have completed.
+    """
 
     candidates: tuple[Candidate, ...]
     guarded: frozenset[str]
     is_rolled_out: bool
     now_s: float
+    are_all_up: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +73,14 @@ class TrialTimes:
 
     up_s: by service. silent_s: by domain, for a failure that nothing but the release explains.
     alone_s: by service, for being up while no old container can answer in its place.
+    all_up_s: for `TrialFacts.are_all_up`.
     """
 
     rolled_out_s: float = math.inf
     up_s: Mapping[str, float] = field(default_factory=dict)
     silent_s: Mapping[str, float] = field(default_factory=dict)
     alone_s: Mapping[str, float] = field(default_factory=dict)
+    all_up_s: float = math.inf
 
 
 def is_guarded(domain: DomainView) -> bool:
@@ -89,11 +96,12 @@ def advanced(times: TrialTimes, facts: TrialFacts) -> TrialTimes:
     up_s = {one.name: times.up_s.get(one.name, now_s) for one in facts.candidates if one.is_up}
     alone = (one.name for one in facts.candidates if one.is_up and _is_alone(one, now_s - up_s[one.name]))
     alone_s = {name: times.alone_s.get(name, now_s) for name in alone}
+    all_up_s = min(times.all_up_s, now_s) if facts.are_all_up else math.inf
     if not facts.is_rolled_out:
-        return TrialTimes(up_s=up_s, alone_s=alone_s)
+        return TrialTimes(up_s=up_s, alone_s=alone_s, all_up_s=all_up_s)
     silent = (domain.name for one in facts.candidates for domain in one.domains if _is_unexplained(domain))
     silent_s = {name: times.silent_s.get(name, now_s) for name in silent}
-    return TrialTimes(min(times.rolled_out_s, now_s), up_s, silent_s, alone_s)
+    return TrialTimes(min(times.rolled_out_s, now_s), up_s, silent_s, alone_s, all_up_s)
 
 
 def _is_alone(candidate: Candidate, up_for_s: float) -> bool:
@@ -119,7 +127,21 @@ def judge_trial(facts: TrialFacts, times: TrialTimes) -> Trial:
             unseen += (domain.name for domain in candidate.domains if not domain.is_served)
     watched = {name for name, status in statuses.items() if status.state is ServiceState.DEPLOYING}
     serving = (one.name for one in facts.candidates if one.name in watched and _serves(one, times))
-    return Trial(statuses, is_blamed, tuple(unseen), tuple(serving))
+    is_serving = bool(watched) and watched == statuses.keys() and _serves_as_whole(facts, times)
+    return Trial(statuses, is_blamed, tuple(unseen), tuple(serving), is_serving)
+
+
+def _serves_as_whole(facts: TrialFacts, times: TrialTimes) -> bool:
+    """Whether all domains have answered since the last service came up. With new labels, no answer counts that soon."""
+    return all(
+        _serves(one, times) and one.probed_s >= times.all_up_s and Change.LABELS not in one.change
+        for one in facts.candidates
+    )
+
+
+def lacks_last_probe(candidate: Candidate, times: TrialTimes) -> bool:
+    """Whether the whole stack is up, and the service's domains have not been probed since."""
+    return candidate.probed_s < max(times.all_up_s, times.alone_s.get(candidate.name, math.inf)) < math.inf
 
 
 def needs_probe(candidate: Candidate, times: TrialTimes, now_s: float) -> bool:

@@ -166,12 +166,14 @@ class Trial:
     statuses: those of the services that have not passed. is_blamed: the release has caused one of their failures.
     unseen: the domains that have passed without an answer, because no proxy has ever served them.
     serving: the services that it still watches, and whose domains have answered since their rollout.
+    is_serving: all services run the new version, the domains have answered since, and only the watch is left.
     """
 
     statuses: Mapping[str, ServiceStatus] = field(default_factory=dict)
     is_blamed: bool = False
     unseen: tuple[str, ...] = ()
     serving: tuple[str, ...] = ()
+    is_serving: bool = False
 
 
 @dataclass(frozen=True, slots=True)

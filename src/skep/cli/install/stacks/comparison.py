@@ -36,6 +36,7 @@ class Comparison:
             delivered = [name for name, verdict in self.verdicts.items() if verdict is Verdict.DELIVERED]
             self.verdicts |= {name: self._planned_verdict(server, name) for name in delivered}
         self.due = {name: stack for name, stack in self._stacks.items() if self._is_due(self.verdicts[name])}
+        self.watched = [name for name, one in self._found.stacks.items() if one.is_watched and name in self.due]
         self.specs = [stack.spec for stack in self.due.values()]
         self.needs = needs_of(self.specs, self._last.values())
 

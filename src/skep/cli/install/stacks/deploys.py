@@ -15,6 +15,7 @@ from skep.cli.install.stacks.server import DeployEffects, StackServer
 from skep.cli.output import flush, say
 from skep.cli.polling import poll
 from skep.cli.wait import Goal, Narrator, PlainProgress, wait_for
+from skep.cli.watched import await_watch
 from skep.planner.stacks.delivery import awaited_first, waves
 from skep.specs.compose.folder import FolderStack
 
@@ -55,6 +56,8 @@ def deliver_stacks(
     server = StackServer(client, stacks, options)
     deploys = _Deploys(server, told, steps)
     found = deploys.with_retries(lambda: Comparison(server))
+    for name in found.watched:
+        await_watch(client, name, options.timeout_s)
     first = set() if options.is_rebuild else awaited_first(found.specs)
     started: dict[str, Goal] = {}
     for wave in waves(found.needs):
@@ -121,6 +124,7 @@ class _Deploys:
     def finish(self, stack: FolderStack, goal: Goal) -> None:
         """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""
         with self.noting_failure(""):
+            goal = replace(goal, until_serving=self._server.options.no_watch)
             wait_for(self._client, [goal], self._timeout_s, names_domains=False, narrator=self._steps)
             self.with_retries(lambda: self._server.confirm(stack))
 

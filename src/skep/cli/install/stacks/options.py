@@ -35,6 +35,7 @@ class StackOptions:
     builds_again: the command builds after its plan, so the plan has the builds from before.
     is_short: the user gets the short report, whose plan also has the stacks that only a new build would change.
     no_build: the stacks must keep their running builds.
+    no_watch: a wait ends once its stack serves.
     is_outdated: whether a build's source has changed since.
     login_for: returns the folder's credentials for an image's registry, or "".
     """
@@ -58,6 +59,7 @@ class StackOptions:
     builds_again: bool = False
     is_short: bool = False
     no_build: bool = False
+    no_watch: bool = False
     is_outdated: Callable[[ServiceBuild], bool] = lambda _: False
     login_for: Callable[[str], str] = lambda _: ""
 

@@ -27,6 +27,7 @@ from skep.cli.stack_reader import located
 from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import objects, rollback_detail, shown_state, stopped_services
 from skep.cli.wait import Goal, goals
+from skep.cli.watched import is_watched
 from skep.model.builds import COMMIT_FIELD, readable
 from skep.model.delivery import DeliveryView
 from skep.model.phrases import JOB_RUNS_AGAIN
@@ -61,6 +62,7 @@ class DeployedStack:
     services: their full names, by their names in the file.
     is_stopped: a user has stopped it, or one of its services.
     without_replicas: the full names of the services whose count is 0.
+    is_watched: its newest version serves, and only the server's watch is left.
     """
 
     generation: int
@@ -70,6 +72,7 @@ class DeployedStack:
     services: Mapping[str, str]
     is_stopped: bool
     without_replicas: Collection[str]
+    is_watched: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -317,11 +320,14 @@ def _deployed_stack(view: KeyView) -> DeployedStack:
     return DeployedStack(
         generation=view["generation"],
         reasons=frozenset(condition["reason"] for condition in view["conditions"]),
-        trouble="" if state.word == "Ready" else ": ".join(filter(None, (state.word, state.detail))),
+        trouble=""
+        if state.word == "Ready" or is_watched(view)
+        else ": ".join(filter(None, (state.word, state.detail))),
         undone=rollback_detail(view),
         services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
         is_stopped=bool(view["stopped"] or stopped_services(view)),
         without_replicas={row["id"] for row in view["members"] if not row["wanted"] and row["life"] == "ready"},
+        is_watched=is_watched(view),
     )
 
 

@@ -1,0 +1,56 @@
+"""Deals with a *watched* stack: its newest version serves, and only the server's watch for crashes is left."""
+
+import time
+from contextlib import suppress
+
+from skep.cli.api_requests import path_of
+from skep.cli.client import Client
+from skep.cli.errors import CommandError
+from skep.cli.output import plain, tell
+from skep.cli.polling import poll
+from skep.cli.responses import KeyView
+from skep.cli.tables import state_of
+
+_SETTLED = ("ready", "completed", "deploying", "kept", "orphaned")
+"""The states that the services of a watched stack may have."""
+
+
+def is_watched(view: KeyView) -> bool:
+    """Whether the server has seen the stack's newest deploy serve, and has not yet judged it."""
+    deploy = view.get("deploy")
+    if not (deploy and deploy.get("isServing")) or view["observedGeneration"] != view["generation"]:
+        return False
+    return not state_of(view).final and all(member["life"] in _SETTLED for member in view["members"])
+
+
+def watch_note(view: KeyView, *, is_rollback: bool) -> str:
+    """Say what the server does if a watched stack fails after the command has ended."""
+    deploy = view["deploy"]
+    assert deploy
+    if is_rollback:
+        answer = "reports a problem"
+    elif deploy["cannotUndo"]:
+        answer = f"reports a problem, but does not roll back, because {deploy['cannotUndo']}"
+    else:
+        answer = "reports a problem, and rolls back if that harms no data"
+    return plain(
+        f"{view['name']} serves, and the server goes on watching it. After a crash in the next seconds, it {answer}. "
+        f"`skep stack history {view['name']}` has the result."
+    )
+
+
+def await_watch(client: Client, stack: str, timeout_s: float, *, only_rollback: bool = False) -> None:
+    """Wait while the stack is watched, or with `only_rollback` while its rollback is.
+
+    The result of the watch decides whether the next release takes a backup, and where the next rollback leads.
+    """
+
+    def is_awaited() -> bool:
+        view = client.get(path_of("stack", stack), returns=KeyView)
+        is_rollback = any(condition["reason"] == "RollingBack" for condition in view["conditions"])
+        return is_watched(view) and (is_rollback or not only_rollback)
+
+    with suppress(CommandError):  # the caller's own request reports it
+        if is_awaited():
+            tell(plain(f"stack/{stack}: waiting until the server has watched its last change to the end"))
+            all(poll(client, is_awaited, tell, deadline_s=time.monotonic() + timeout_s))
