@@ -256,7 +256,8 @@ class DeployView(TypedDict):
     `serving`: the services that are still watched, and whose domains have answered since their rollout.
     `restored`: the failed services whose old containers were never replaced, and that have their previous specs again.
     After a failure, `cannotUndo` says why skep has not rolled it back, and `backupNote` names the backup to return to.
-    `waysOut` is the advice for a domain that is down, while an old version runs on the data of a later release."""
+    `waysOut` is the advice for a domain that is down, while an old version runs on the data of a later release.
+    `isServing`: the whole new version serves, and only its watch is left. `cannotUndo` is then about a later failure."""
 
     backupId: str
     backupSeconds: float
@@ -267,6 +268,7 @@ class DeployView(TypedDict):
     cannotUndo: str
     backupNote: str
     waysOut: list[str]
+    isServing: bool
 
 class DescriptionView(TypedDict):
     """A KeyView with the `volumes` of the object's services on a Swarm, as in the list of volumes."""

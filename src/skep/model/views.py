@@ -71,6 +71,7 @@ class DeployView:
     `restored`: the failed services whose old containers were never replaced, and that have their previous specs again.
     After a failure, `cannotUndo` says why skep has not rolled it back, and `backupNote` names the backup to return to.
     `waysOut` is the advice for a domain that is down, while an old version runs on the data of a later release.
+    `isServing`: the whole new version serves, and only its watch is left. `cannotUndo` is then about a later failure.
     """
 
     backup_id: str = ""
@@ -82,6 +83,7 @@ class DeployView:
     cannot_undo: str = ""
     backup_note: str = ""
     ways_out: tuple[str, ...] = ()
+    is_serving: bool = False
 
 
 @dataclass(frozen=True, slots=True)

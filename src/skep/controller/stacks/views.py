@@ -63,6 +63,8 @@ def deploy_view(document: SpecDocument, facts: StackFacts, record: StackTransfer
     restored = tuple(service.name for service in facts.services if service.restored_after)
     ways = ways_out(document.key.name, since_deletion(document), keeps_old_containers=bool(restored))
     view = DeployView(serving=facts.trial.serving, restored=restored, ways_out=ways)
+    if facts.trial.is_serving and not deploy.failed:
+        view = replace(view, is_serving=True, cannot_undo=facts.cannot_undo)
     if deploy.failed and not deploy.succeeded:
         view = replace(view, cannot_undo=deploy.cannot_undo, backup_note=saved_note(deploy))
     set_id = (deploy.later_set_id or deploy.set_id) if deploy.backup_due else ""

@@ -267,6 +267,7 @@ export interface DeployView {
   cannotUndo: string;
   backupNote: string;
   waysOut: Array<string>;
+  isServing: boolean;
 }
 
 export interface DescriptionView {

@@ -19,6 +19,7 @@ from skep.cli.install.stacks.server import DeployEffects
 from skep.cli.output import INDENT, plain
 from skep.cli.responses import DeployView, KeyView, MemberView
 from skep.cli.wait import Goal, ProgressLine
+from skep.cli.watched import is_watched
 from skep.model.sizes import size_text
 from skep.specs.compose.folder import FolderStack
 
@@ -174,7 +175,7 @@ class ReleaseSteps:
             changed = [member for member in view["members"] if member["id"] in release.effects.changed]
             workloads = workloads_of(changed, views)
             if answering := [domain for domain in domains(workloads) if domain.is_routed and domain.is_well]:
-                self._step(release, "watched", results_text(answering))
+                self._step(release, "answers" if is_watched(view) else "watched", results_text(answering))
                 self._watched.update(domain.name for domain in answering)
             if others := [member["slot"] for member in changed if member["id"] not in release.told]:
                 self._step(release, "updated", ", ".join(others))
@@ -191,11 +192,12 @@ class ReleaseSteps:
 
 
 def _serves(member: MemberView, deploy: DeployView) -> bool:
-    return member["life"] == "ready" or (member["life"] == "deploying" and member["slot"] in deploy["serving"])
+    is_serving = deploy["isServing"] or member["slot"] in deploy["serving"]
+    return member["life"] == "ready" or (member["life"] == "deploying" and is_serving)
 
 
 def service_notes(view: KeyView) -> Iterator[str]:
     """The details in the last rows of a wait, such as of a killed container. The plan has named the orphans."""
     for member in view["members"]:
-        if member["detail"] and member["life"] != "orphaned":
+        if member["detail"] and member["life"] not in ("orphaned", "deploying"):
             yield INDENT + plain(f"Note: {member['id']} is {member['life']}: {member['detail']}")
