@@ -1,0 +1,106 @@
+"""Commands that end once a stack serves: `skep deploy --no-watch` and a rollback. The server goes on watching."""
+
+from typing import Any
+
+import pytest
+
+from skep.cli import watched
+from skep.cli.commands.stacks import rollback
+from skep.cli.errors import CommandError
+from skep.cli.install.stacks import deploys
+from skep.cli.install.stacks.deploys import deliver_stacks
+from skep.cli.install.stacks.options import StackOptions
+from tests.sim.installation.test_domain_releases import Site, site
+from tests.sim.installation.test_folder_stacks import laptop
+
+__all__ = ["laptop", "site"]
+
+pytestmark = pytest.mark.slow
+
+Output = pytest.CaptureFixture[str]
+
+
+@pytest.fixture(autouse=True)
+def in_virtual_time(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watched, "time", vars(deploys)["time"])
+
+
+def release(site: Site, version: str, **keys: Any) -> None:
+    site.write(version, **keys)
+    deliver_stacks(site.laptop, site.laptop.read(), StackOptions(timeout_s=300, no_watch=True))
+
+
+def roll_back(site: Site) -> None:
+    rollback(site.laptop, "shop", None, (), False, False, None, "", True, 300, "table")
+
+
+def problems(site: Site) -> list[str]:
+    return [problem["reason"] for problem in site.laptop.get("/v1/status")["problems"]]
+
+
+def test_a_release_ends_once_it_serves_and_counts_as_delivered(site: Site, capsys: Output) -> None:
+    site.release("1", others={"worker": {"image": "web:1"}})
+    release(site, "2", others={"worker": {"image": "web:2"}})
+    assert (site.versions(), site.results()) == ({"2"}, ["succeeded", "deploying"])
+    assert "shop serves, and the server goes on watching it" in capsys.readouterr().err
+    site.sleep(30)
+    assert (site.results(), site.laptop.plan()) == (["succeeded", "succeeded"], "")
+
+
+def test_a_version_that_never_answers_fails_the_command(site: Site) -> None:
+    site.release("1")
+    with pytest.raises(CommandError, match="was rolled back"):
+        release(site, "deaf")
+
+
+def test_new_labels_keep_their_watch(site: Site, capsys: Output) -> None:
+    site.release("1")
+    release(site, "2", deploy={"labels": {"traefik.http.middlewares.shop.compress": "true"}})
+    assert site.results() == ["succeeded", "succeeded"]
+    assert "goes on watching" not in capsys.readouterr().err
+
+
+def test_a_later_crash_is_rolled_back_as_promised(site: Site, capsys: Output) -> None:
+    site.release("1")
+    release(site, "crash11")
+    assert "it reports a problem, and rolls back if that harms no data" in capsys.readouterr().err
+    site.sleep(120)
+    assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
+    assert problems(site) == ["RolledBack"]
+    with pytest.raises(CommandError, match="never seen to succeed"):
+        site.laptop.install()
+
+
+def test_a_later_crash_on_data_is_only_reported_as_promised(site: Site, capsys: Output) -> None:
+    site.release("1", volumes=["data:/data"])
+    release(site, "crash11", volumes=["data:/data"])
+    assert "does not roll back, because web has changed, and writes a volume" in capsys.readouterr().err
+    site.sleep(20)
+    assert (site.results(), problems(site)) == (["succeeded", "failed"], ["DeployFailed"])
+
+
+def test_the_next_release_waits_for_the_end_of_the_watch(site: Site) -> None:
+    site.release("1")
+    release(site, "2")
+    site.release("3")
+    assert site.results() == ["succeeded"] * 3
+
+
+def test_a_rollback_ends_once_it_serves_and_a_second_one_undoes_it(site: Site, capsys: Output) -> None:
+    site.release("1")
+    site.release("2")
+    roll_back(site)
+    assert (site.versions(), site.results()[-1]) == ({"1"}, "deploying")
+    assert "After a crash in the next seconds, it reports a problem." in capsys.readouterr().err
+    roll_back(site)
+    assert site.versions() == {"2"}
+
+
+def test_a_crash_after_a_rollback_is_reported(site: Site) -> None:
+    site.release("1")
+    site.release("2")
+    roll_back(site)
+    [task] = (task for task in site.swarm.services.named("shop_web").tasks if task.live)
+    site.swarm.services.crash(task)
+    site.sleep(5)
+    assert (site.results()[-1], problems(site)) == ("failed", ["DeployFailed"])
