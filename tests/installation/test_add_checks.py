@@ -1,4 +1,4 @@
-"""A first `skep add` has the service with the domain checked often while it starts."""
+"""A first `skep add` has databases and the service with the domain checked often while they start."""
 
 from pathlib import Path
 
@@ -37,6 +37,12 @@ def test_only_a_check_without_an_interval_gets_one(shop: Site, keys: str, instru
     files = compose(f"web: {{build: ., {keys}}}, worker: {{build: ., {CHECK}}}")
     shop.added(files | {"Dockerfile": f"FROM a\n{instruction}"}, *DOMAIN)
     assert (interval_s(shop), interval_s(shop, "worker")) == (expected_s, 2)
+
+
+def test_a_database_or_cache_with_a_check_gets_one_too(shop: Site) -> None:
+    stores = f"db: {{image: 'postgres:17', {CHECK}}}, cache: {{image: 'redis:8', {CHECK}}}, idle: {{image: 'redis:8'}}"
+    shop.added(compose(f"web: {{build: .}}, {stores}"), *DOMAIN)
+    assert [interval_s(shop, name) for name in ("db", "cache", "idle")] == [0.25, 0.25, 2]
 
 
 def test_an_update_adds_no_interval(shop: Site) -> None:

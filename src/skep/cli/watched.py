@@ -27,16 +27,13 @@ def watch_note(view: KeyView, *, is_rollback: bool) -> str:
     """Say what the server does if a watched stack fails after the command has ended."""
     deploy = view["deploy"]
     assert deploy
-    if is_rollback:
-        answer = "reports a problem"
-    elif deploy["cannotUndo"]:
-        answer = f"reports a problem, but does not roll back, because {deploy['cannotUndo']}"
-    else:
-        answer = "reports a problem, and rolls back if that harms no data"
-    return plain(
-        f"{view['name']} serves, and the server goes on watching it. After a crash in the next seconds, it {answer}. "
-        f"`skep stack history {view['name']}` has the result."
-    )
+    answer = "If it keeps crashing, the server reports a problem"
+    if deploy["cannotUndo"]:
+        answer += f". It does not roll back, because {deploy['cannotUndo']}"
+    elif not is_rollback:
+        answer = "After a crash in the next seconds, it rolls back unless that would harm data, and reports a problem"
+    name = view["name"]
+    return plain(f"{name} serves, and the server goes on watching it. {answer}. See `skep stack history {name}`.")
 
 
 def await_watch(client: Client, stack: str, timeout_s: float, *, only_rollback: bool = False) -> None:

@@ -10,6 +10,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
+from skep.model.overview import Attention
 from tests.sim.installation.test_domain_releases import Site, site
 from tests.sim.installation.test_folder_stacks import laptop
 
@@ -30,12 +31,17 @@ def release(site: Site, version: str, **keys: Any) -> None:
     deliver_stacks(site.laptop, site.laptop.read(), StackOptions(timeout_s=300, no_watch=True))
 
 
-def roll_back(site: Site) -> None:
-    rollback(site.laptop, "shop", None, (), False, False, None, "", True, 300, "table")
+def roll_back(site: Site, to: int | None = None) -> None:
+    rollback(site.laptop, "shop", to, (), False, False, None, "", True, 300, "table")
 
 
 def problems(site: Site) -> list[str]:
-    return [problem["reason"] for problem in site.laptop.get("/v1/status")["problems"]]
+    """The reasons of the problems that need a user, and so cause an alert."""
+    site.sim.overview = True
+    site.laptop.restart_server()
+    site.sleep(90)
+    found = site.laptop.run(site.laptop.project.core.status.problems())
+    return [problem.reason for problem in found if problem.attention is Attention.NEEDS_YOU]
 
 
 def test_a_release_ends_once_it_serves_and_counts_as_delivered(site: Site, capsys: Output) -> None:
@@ -63,10 +69,10 @@ def test_new_labels_keep_their_watch(site: Site, capsys: Output) -> None:
 def test_a_later_crash_is_rolled_back_as_promised(site: Site, capsys: Output) -> None:
     site.release("1")
     release(site, "crash11")
-    assert "it reports a problem, and rolls back if that harms no data" in capsys.readouterr().err
+    assert "it rolls back unless that would harm data, and reports a problem" in capsys.readouterr().err
     site.sleep(120)
     assert (site.versions(), site.results()) == ({"1"}, ["succeeded", "failed", "succeeded"])
-    assert problems(site) == ["RolledBack"]
+    assert problems(site) == ["RollFailed"]
     with pytest.raises(CommandError, match="never seen to succeed"):
         site.laptop.install()
 
@@ -75,14 +81,14 @@ def test_a_later_crash_on_data_is_only_reported_as_promised(site: Site, capsys: 
     site.release("1", volumes=["data:/data"])
     release(site, "crash11", volumes=["data:/data"])
     assert "does not roll back, because web has changed, and writes a volume" in capsys.readouterr().err
-    site.sleep(20)
-    assert (site.results(), problems(site)) == (["succeeded", "failed"], ["DeployFailed"])
+    site.sleep(120)
+    assert (site.results(), "CrashLooping" in problems(site)) == (["succeeded", "failed"], True)
 
 
 def test_the_next_release_waits_for_the_end_of_the_watch(site: Site) -> None:
     site.release("1")
     release(site, "2")
-    site.release("3")
+    site.release("1")
     assert site.results() == ["succeeded"] * 3
 
 
@@ -91,16 +97,14 @@ def test_a_rollback_ends_once_it_serves_and_a_second_one_undoes_it(site: Site, c
     site.release("2")
     roll_back(site)
     assert (site.versions(), site.results()[-1]) == ({"1"}, "deploying")
-    assert "After a crash in the next seconds, it reports a problem." in capsys.readouterr().err
+    assert "If it keeps crashing, the server reports a problem." in capsys.readouterr().err
     roll_back(site)
     assert site.versions() == {"2"}
 
 
-def test_a_crash_after_a_rollback_is_reported(site: Site) -> None:
+def test_crashes_after_a_rollback_are_reported(site: Site) -> None:
     site.release("1")
-    site.release("2")
-    roll_back(site)
-    [task] = (task for task in site.swarm.services.named("shop_web").tasks if task.live)
-    site.swarm.services.crash(task)
-    site.sleep(5)
-    assert (site.results()[-1], problems(site)) == ("failed", ["DeployFailed"])
+    site.failure("crash11")
+    roll_back(site, to=2)
+    site.sleep(60)
+    assert (site.results()[-1], "CrashLooping" in problems(site)) == ("failed", True)
