@@ -256,12 +256,7 @@ def wait_for(
     def read_progress() -> tuple[dict[str, KeyView], list[ProgressLine]]:
         views = _views(client)
         waited_s = time.monotonic() - began_s if timeout_s else math.inf
-        lines = [
-            _superseded(goal, views.get(goal.key), rivals)
-            or _serving(goal, views.get(goal.key))
-            or judge(goal, views.get(goal.key), waited_s)
-            for goal in wanted
-        ]
+        lines = [_progress(goal, views.get(goal.key), rivals, waited_s) for goal in wanted]
         is_rolled_out = all(line.done for line in lines)  # one of the objects may be the proxy
         urls.probe([goal.key for goal in wanted if is_rolled_out and not goal.gone], views)
         return views, [_with_urls(line, urls) for line in lines]
@@ -294,9 +289,7 @@ def wait_for(
         tell(f"skep: warning: {warning}")
     _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
-    for goal in wanted:
-        if goal.until_serving and is_watched(views[goal.key]):
-            tell(watch_note(views[goal.key], is_rollback=goal.is_rollback))
+    _tell_watches(wanted, views)
 
 
 def _late_urls(client: Client, wanted: Sequence[Goal], views: Mapping[str, KeyView], urls: UrlWait) -> CommandError:
@@ -361,6 +354,13 @@ def poll_pause_s(awaited: int) -> float:
     A poll has all objects observed anew. At a fixed rate, that would grow with the square of a deploy's size.
     """
     return max(POLL_S, awaited / OBJECTS_PER_S)
+
+
+def _tell_watches(wanted: Iterable[Goal], views: Mapping[str, KeyView]) -> None:
+    """Name the stacks whose watch outlasts the wait."""
+    for goal in wanted:
+        if goal.until_serving and is_watched(views[goal.key]):
+            tell(watch_note(views[goal.key], is_rollback=goal.is_rollback))
 
 
 def _warn_if_stopped(views: Iterable[KeyView]) -> None:
@@ -493,11 +493,11 @@ def _superseded(goal: Goal, view: KeyView | None, rivals: CompetingChanges) -> P
     )
 
 
-def _serving(goal: Goal, view: KeyView | None) -> ProgressLine | None:
-    """A done line if the goal need not await the watch of its stack, and only that is left. Otherwise None."""
-    if not (goal.until_serving and view and view["generation"] == goal.generation and is_watched(view)):
-        return None
-    return ProgressLine(goal.key, "-", "Serving", "", done=True)
+def _progress(goal: Goal, view: KeyView | None, rivals: CompetingChanges, waited_s: float) -> ProgressLine:
+    """Like `judge`, for a goal that may be superseded, or that need not await the watch of its stack."""
+    if goal.until_serving and view and view["generation"] == goal.generation and is_watched(view):
+        return ProgressLine(goal.key, "-", "Serving", "", done=True)
+    return _superseded(goal, view, rivals) or judge(goal, view, waited_s)
 
 
 def judge(goal: Goal, view: KeyView | None, waited_s: float = math.inf) -> ProgressLine:

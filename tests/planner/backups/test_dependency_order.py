@@ -68,6 +68,17 @@ def test_a_completed_job_takes_no_turn_to_stop_but_passes_the_order_on(before, u
     assert dependency_order.queued_to_stop(stored, seen(UP, *users).observed) == after
 
 
+def test_a_service_with_a_domain_serves_until_the_workers_have_stopped() -> None:
+    web = replace(WEB, has_domain=True)
+    worker = replace(UP, name="worker")
+    stored = at("backup", "stop", stack="shop", dependants=(*MIGRATED, Dependant("worker", (HEALTHY,))))
+    queued = dependency_order.queued_at_stop(stored, seen(UP, web, worker).observed)
+    assert queued == ("db", "migrate", "web")
+    stored = replace(stored, queued=queued)
+    assert dependency_order.queued_to_stop(stored, seen(UP, web, worker).observed) == queued
+    assert dependency_order.queued_to_stop(stored, seen(UP, web, VolumeUser("worker")).observed) == ("db", "migrate")
+
+
 @pytest.mark.parametrize(
     ("migrate", "queued"),
     [
