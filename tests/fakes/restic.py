@@ -74,10 +74,18 @@ class SimLock:
     killed_s: float | None = None
 
 
+@dataclass(frozen=True)
+class SimKey:
+    password: str
+    user: str = "root"
+    host: str = "laptop"
+
+
 @dataclass
 class SimRepository:
     """Tests set the faults at any time. `password` is a secret's content or a file's name, and None until created.
 
+    keys: by ID, those beside the key of `password`.
     hangs: it takes requests, and answers none. restic prints nothing meanwhile.
     lost_rows: their packs are missing or rotten. The index still names them, so no backup stores them again.
     lost_trees: the IDs of snapshots that only the cache of the host which saved them can still open.
@@ -103,10 +111,11 @@ class SimRepository:
     unread: set[str] = field(default_factory=set)
     download_refusal: str = ""
     breaks_downloads: bool = False
+    keys: dict[str, SimKey] = field(default_factory=dict)
 
     def empty(self) -> None:
         """Delete all its files."""
-        self.password, self.snapshots, self.lost_rows = None, [], set()
+        self.password, self.snapshots, self.lost_rows, self.keys = None, [], set(), {}
 
     def can_read(self, snapshot: SimSnapshot) -> bool:
         return snapshot in self.snapshots and self.lost_rows.isdisjoint(snapshot.content.rows)
@@ -116,7 +125,8 @@ class SimRepository:
 
 
 class FakeRestic:
-    """`calls` has the host's name and the arguments of each order that has started.
+    """`calls` has the host's name and the arguments of each order that has started. `openings` has the first
+    argument of each order that has opened its repository, and whether a job key has let it in.
 
     open_s: the time of each call. pass_s, last_pass_s: of a copy, and of one that has --force or --parent.
     delays_s: by volume, how much longer its next copy takes. holds_s: by command, how long its next job idles first.
@@ -144,6 +154,7 @@ class FakeRestic:
         self.stagger_s = 0.0
         self.holds_batch: Callable[[str, set[int]], bool] = lambda name, ended: False
         self.calls: list[tuple[str, list[str]]] = []
+        self.openings: list[tuple[str, bool]] = []
         self.logs: dict[str, tuple[Host, list[LogLine]]] = {}
         self.numbers = count(1)
         self._contents: dict[tuple[str, str], tuple[Volume, Content]] = {}
@@ -299,6 +310,7 @@ class _Job:
         self.path = target.removeprefix(self.root)
         self.volume, self.source = sources.get(target, ""), sources.get(f"{self.root}/source", "")
         self.password = sources.get(self.env.get("RESTIC_PASSWORD_FILE", ""), "").rpartition("/")[2]
+        self.key_password = sources.get(self.env.get("SKEP_KEY_FILE", ""), "")
         address = self.env.get("RESTIC_REPOSITORY", "")
         self.repository = restic.unshared_folders.get(host.name) or restic.repositories[address]
         self.hostname = container["Hostname"]
@@ -364,8 +376,11 @@ class _Job:
         if self.repository.password is None:
             raise _ExitError(10, "Fatal: repository does not exist: unable to open config file")
         yield from self._wait(self.restic.open_s)
-        if self.repository.wrong_password or self.password != self.repository.password:
+        key = self.repository.keys.get(self.env.get("SKEP_KEY_ID", ""))
+        has_key = key is not None and key.password == self.key_password
+        if self.repository.wrong_password or not (has_key or self.password == self.repository.password):
             raise _ExitError(12, "Fatal: wrong password or no key found")
+        self.restic.openings.append((self.words[0], has_key))
 
     def _open_locked(self, *, exclusive: bool) -> Steps:
         yield from self._open()
@@ -437,6 +452,23 @@ class _Job:
 
     def _cat(self) -> Steps:
         yield from self._open_locked(exclusive=False)
+
+    def _key(self) -> Steps:
+        keys = self.repository.keys
+        if self.words[1] == "list":
+            yield from self._open()
+            listed = {"first": SimKey(self.password), **keys}.items()
+            self._print(
+                [{"id": id, "userName": key.user, "hostName": key.host, "current": id == "first"} for id, key in listed]
+            )
+            return
+        yield from self._open_locked(exclusive=self.words[1] == "remove")
+        if self.words[1] == "add":
+            keys[self._new_id()] = SimKey(self.key_password, self.options["--user"], self.options["--host"])
+        elif self.repository.append_only:
+            raise _ExitError(1, "unexpected HTTP response (403): 403 Forbidden")
+        else:
+            keys.pop(self.words[2], None)
 
     def _backup(self) -> Steps:
         if not self.volume:

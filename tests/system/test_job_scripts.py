@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.json import list_at
-from skep.model.restic import Action, Backup, CopyVolume, Order, Restore
+from skep.model.restic import Action, Backup, CopyVolume, Init, Lock, Order, Restore
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, FULL_DISK_S, SILENT_CODE, JobInputs, container_body
 from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT
 from tests.engines.disks import LoopDisk, loop_disk
@@ -116,3 +116,28 @@ def test_a_save_ends_if_its_cache_has_no_room(tmp_path: Path) -> None:
         run("dd", "if=/dev/zero", f"of={disk.folder}/filler", "bs=4k", "status=none")
         disk.flush()
         assert run_job(Backup("data"), tmp_path, "exec sleep 50") == DISK_FULL_CODE
+
+
+# --- The job key
+
+
+@pytest.mark.parametrize(
+    ("action", "codes", "calls"),
+    [
+        (Lock(), [0], ["key cat"]),
+        (Lock(), [1], ["key cat"]),
+        (Lock(), [12, 0], ["key cat", "cat"]),
+        (Lock(), [12, 12], ["key cat", "cat"]),
+        (Init(), [10, 0], ["key cat", "init"]),
+    ],
+)
+def test_the_users_password_follows_a_refused_job_key_and_creates_repositories(
+    tmp_path: Path, action: Action, codes: list[int], calls: list[str]
+) -> None:
+    file = tmp_path / "calls"
+    restic = f"""
+        if [ "$2 $3" = "--key-hint=id --password-file=file" ]; then echo "key $4"; else echo "$2"; fi >>{file}
+        exit "$(echo {" ".join(map(str, codes))} | cut -d " " -f "$(wc -l <{file})")"
+    """
+    assert run_job(action, tmp_path, restic, SKEP_KEY_ID="id", SKEP_KEY_FILE="file") == codes[-1]
+    assert file.read_text().splitlines() == calls

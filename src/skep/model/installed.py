@@ -4,6 +4,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from skep.model.restic import JobKey
+
+SECRET_LABEL = "skep.repository"
+"""Marks the secrets that skep has created for the repository of this name. No others are removed."""
+
 
 @dataclass(frozen=True, slots=True)
 class Installed:
@@ -71,12 +76,16 @@ class RepositoryOffer:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryAccess:
-    """The address and the Swarm's secrets that have opened a backup repository together."""
+    """The address and the Swarm's secrets that have opened a backup repository together.
+
+    A delivery stores it without a `job_key`, so new secrets end the use of the former one.
+    """
 
     url: str = field(repr=False)
     env: Mapping[str, str] = field(repr=False)
     network: str
     secrets: Mapping[str, str]
+    job_key: JobKey = field(default_factory=JobKey)
 
 
 class RepositoryChange(StrEnum):

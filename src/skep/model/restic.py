@@ -40,6 +40,21 @@ SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS_FILE"
 
 
 @dataclass(frozen=True, slots=True)
+class JobKey:
+    """The second key of a repository, which is quick to open. `planner/backups/job_keys.py` explains it.
+
+    secret: the name of the Swarm's secret with its password.
+    id: restic's ID of the key, or "" while jobs use none.
+    checked_s: the wall time of the last look at the keys, when the repository had the ID `repository_id`.
+    """
+
+    secret: str = ""
+    id: str = ""
+    repository_id: str = ""
+    checked_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
 class Repository:
     """A restic repository from the settings. `url` is empty if it is among the secrets.
 
@@ -48,6 +63,7 @@ class Repository:
     network: the network on which the repository is reached, if it runs in the cluster.
     check: the schedule of its checks, or "" for none. Each reads `check_percent` of its data.
     is_installed: `skep install` delivers its secrets.
+    job_key: None until its secrets have been delivered.
     """
 
     name: str
@@ -59,6 +75,7 @@ class Repository:
     check: str = "0 12 * * 0"
     check_percent: int = 5
     is_installed: bool = False
+    job_key: JobKey | None = field(default=None, repr=False, compare=False)
 
     @property
     def folder(self) -> str:
@@ -310,6 +327,26 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True)
+class ListKeys:
+    """List the repository's keys. Needs no lock. Ends with `KeyListing`."""
+
+
+@dataclass(frozen=True, slots=True)
+class AddKey:
+    """Add a job key with the host name `host`, whose password is in the Swarm's `secret`. Ends with `Done`."""
+
+    secret: str
+    host: str
+
+
+@dataclass(frozen=True, slots=True)
+class RemoveKey:
+    """Remove a key. restic refuses that for the one with which it has opened the repository. Exclusive."""
+
+    id: str
+
+
+@dataclass(frozen=True, slots=True)
 class Measure:
     """Measure a volume without creating it. Needs no repository. Ends with `Space`.
 
@@ -321,7 +358,8 @@ class Measure:
 
 
 _OfSets = Seal | ListSets | Forget | CopyVolume | SaveBuild | SaveRelease | FetchBuild | Idle
-Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Prune | Check | Measure | _OfSets
+OfUpkeep = Prune | Check | ListKeys | AddKey | RemoveKey
+Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Measure | _OfSets | OfUpkeep
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild | Idle
 """The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
@@ -349,6 +387,7 @@ class Order:
     owner: for a job of a stack's transfer, its OWNER_LABEL. That replaces VOLUME_LABEL and TARGET_LABEL.
     place: set in a batch. Its orders have the same name, node and repository, and are created and stopped together.
     holds_services: stopped services wait for it, and could start at once if it failed. So it waits for no hung storage.
+    tests_password: it opens the repository with the user's password, and not with the job key.
     """
 
     name: str
@@ -361,6 +400,7 @@ class Order:
     owner: str = ""
     place: BatchPlace | None = None
     holds_services: bool = False
+    tests_password: bool = False
 
 
 # --- Outcomes
@@ -415,6 +455,23 @@ class Listing:
 
 
 @dataclass(frozen=True, slots=True)
+class ListedKey:
+    """A key of a repository. `is_current` if the job has opened the repository with it."""
+
+    id: str
+    user: str
+    host: str
+    is_current: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class KeyListing:
+    """All keys of a repository."""
+
+    keys: tuple[ListedKey, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Space:
     """The measure of a volume on one node. `free_bytes` is of its disk, or of the disk on which it would be created.
 
@@ -464,7 +521,7 @@ class JobFailure:
     message: str
 
 
-Outcome = Done | Pruned | Snapshot | BackupSet | SavedBuild | SavedRelease | Listing | Space | JobFailure
+Outcome = Done | Pruned | Snapshot | BackupSet | SavedBuild | SavedRelease | Listing | KeyListing | Space | JobFailure
 
 
 @dataclass(frozen=True, slots=True)

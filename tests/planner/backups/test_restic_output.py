@@ -119,6 +119,14 @@ def test_a_prune_that_could_not_delete_has_failed_whatever_its_code() -> None:
     assert [result(order, None, "", "a", lines) for lines in (log[:1], log)] == [Pruned(True), undeleted(order)]
 
 
+@pytest.mark.parametrize(("code", "last"), [(1, "out of memory"), (12, "wrong password or no key found")])
+def test_a_failure_does_not_quote_the_fallback_from_the_job_key(code: int, last: str) -> None:
+    errors = ((12, "the job key is gone"), (code, last))
+    log = [LogLine(0, True, json.dumps({"message_type": "exit_error", "code": n, "message": m})) for n, m in errors]
+    found = failure(ORDER, None, "a", Verdict(RunState.FAILED, exit_code=code), log)
+    assert found.message.partition(": ")[2] == last
+
+
 def test_the_errors_that_follow_from_damage_do_not_hide_it() -> None:
     assert cause_of(MISSING, *["lchown /volumes/data/a: no such file or directory"] * 1000) is Cause.DAMAGED
 

@@ -21,7 +21,7 @@ The rest looks after repositories, and reports:
 
 - `policies.py` finds what is to be backed up. `upkeep.py` and `retention.py` remove old backups, and run checks.
 - `retention_holds.py` holds retention after a restore of the store. `repository_health.py` notes a damaged or lost
-  repository.
+  repository. `job_keys.py` gives a repository a second key, which jobs open faster.
 - `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.
 - `uncovered.py` finds the data that stacks leave without a backup, unless their files say so.
 - `copy_watch.py` follows an unsaved old copy to the new node of its machine.

@@ -18,7 +18,7 @@ from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.runs.jobs import Jobs
 from skep.model.errors import ConflictError, RefusedError, RejectedError
-from skep.model.installed import RepositoryAccess, RepositoryChange, RepositoryDelivery, RepositoryOffer
+from skep.model.installed import SECRET_LABEL, RepositoryAccess, RepositoryChange, RepositoryDelivery, RepositoryOffer
 from skep.model.restic import (
     ADDRESS_VARIABLES,
     PASSWORD_VARIABLES,
@@ -32,14 +32,12 @@ from skep.model.restic import (
     Repository,
 )
 from skep.model.stack_objects import ClusterObject
+from skep.planner.backups import job_keys
 from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
 from skep.planner.backups.problems import REPOSITORY
 from skep.planner.backups.reports import noun_and_name
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.ports import Clock, Secrets
-
-SECRET_LABEL = "skep.repository"
-"""Marks the secrets that a delivery has created. No others are removed."""
 
 TRANSFERS_S = 120.0
 """How long a delivery waits for the repository's transfers."""
@@ -117,7 +115,8 @@ class RepositoryDeliveries:
             await self._remove_others(name, existing)
             return RepositoryDelivery(name, RepositoryChange.FAILED, (str(error),))
         await self.repositories.access.put(name, access)
-        await self._remove_others(name, (*access.secrets.values(), *before.secrets.values()))
+        key_secret = job_keys.secret_name(before)
+        await self._remove_others(name, (*access.secrets.values(), *before.secrets.values(), key_secret))
         message = f"the secrets from {who} have {result.change} it, and are in effect"
         await self.event_log.announce(f"{REPOSITORY}/{name}", "SecretsDelivered", message)
         return result

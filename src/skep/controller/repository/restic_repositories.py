@@ -25,7 +25,7 @@ class ResticRepositories(Mapping[str, Repository]):
     def __getitem__(self, name: str) -> Repository:
         access = self.access.known.get(name)
         repository = self.with_access(name, access) if access else self.declared[name]
-        return replace(repository, is_installed=self._is_installed)
+        return replace(repository, is_installed=self._is_installed, job_key=access.job_key if access else None)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.declared)

@@ -31,5 +31,6 @@ Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, 
 - The modules `restic_*.py` alone know restic's commands, output and tags.
 - `members.py`, `policy_checks.py` and `rollbacks.py` deal with backup policies.
 - `retention.py` says which backups `keep` covers, and `clocks.py` which ones a wrong clock has dated.
-- `upkeep.py`, `repository_health.py` and `new_secrets.py` look after repositories. `problems.py` reports what is wrong.
+- `upkeep.py`, `repository_health.py`, `new_secrets.py` and `job_keys.py` look after repositories.
+- `problems.py` reports what is wrong.
 """

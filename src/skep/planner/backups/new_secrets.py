@@ -22,7 +22,8 @@ def change_of(
         return RepositoryChange.ADD
     if is_moved(before, after):
         return RepositoryChange.MOVE
-    is_same = before == after and all(name in existing for name in after.secrets.values())
+    has_secrets = all(name in existing for name in after.secrets.values())
+    is_same = has_secrets and (before.env, before.secrets) == (after.env, after.secrets)
     return None if is_same else RepositoryChange.UPDATE
 
 

@@ -26,7 +26,13 @@ from skep.model.runs import RunFailure, RunState, Verdict
 from skep.model.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
 from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE
-from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENCE_S, SILENT_CODE
+from skep.planner.backups.restic_requests import (
+    DISK_FULL_CODE,
+    NO_VOLUME_CODE,
+    SILENCE_S,
+    SILENT_CODE,
+    WRONG_PASSWORD_CODE,
+)
 from skep.planner.backups.restic_tags import listing_of, sizes_of, snapshot_of, time_of
 
 MESSAGE_MAX = 600
@@ -47,7 +53,7 @@ restic itself would go on for 15 minutes.
 _CODES = {
     10: Cause.NO_REPOSITORY,
     11: Cause.LOCKED,
-    12: Cause.WRONG_PASSWORD,
+    WRONG_PASSWORD_CODE: Cause.WRONG_PASSWORD,
     NO_VOLUME_CODE: Cause.NO_VOLUME,
     DISK_FULL_CODE: Cause.DISK_FULL,
     130: Cause.INTERRUPTED,
@@ -169,9 +175,8 @@ def _is_incomplete(action: restic.Action, end: Verdict) -> bool:
 
 def _is_listing(action: restic.Action) -> bool:
     """Whether the result is the whole output, and not just its last line."""
-    return isinstance(
-        action, restic.ListSnapshots | restic.ListSets | restic.Confirm | restic.Seal | restic.SaveRelease
-    )
+    lists = restic.ListSnapshots | restic.ListSets | restic.ListKeys
+    return isinstance(action, lists | restic.Confirm | restic.Seal | restic.SaveRelease)
 
 
 # --- Progress
@@ -231,6 +236,7 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     if end.exit_code == SILENT_CODE:
         silence = f"repository {order.repository} has not responded to {node or 'the cluster'} for {SILENCE_S} s"
         return JobFailure(Cause.UNREACHABLE, silence)
+    log = _without_fallbacks(log, end.exit_code)
     errors = list(_errors(log[-TAIL:]))
     damage = _damage(log)
     refusals = _refusals(log)
@@ -251,6 +257,13 @@ def failure(order: Order, repository: Repository | None, node: str, end: Verdict
     advice = _SFTP_ADVICE if any(map(_SFTP_NOISE.search, errors)) else ""
     found = _failure(cause, order, node, _redacted("; ".join(quoted), repository) + advice)
     return _with_advice(found, repository)
+
+
+def _without_fallbacks(log: Sequence[LogLine], exit_code: int) -> list[LogLine]:
+    """The log without the error about a missing job key, after which the job has gone on with the user's password."""
+    refused = [index for index, line in enumerate(log) if _record(line).get("code") == WRONG_PASSWORD_CODE]
+    fallbacks = refused[:-1] if exit_code == WRONG_PASSWORD_CODE else refused
+    return [line for index, line in enumerate(log) if index not in fallbacks]
 
 
 def _refusals(log: Sequence[LogLine]) -> list[re.Match[str]]:
@@ -404,7 +417,13 @@ def _result(order: Order, origin: str, node: str, log: Sequence[LogLine]) -> Out
             return _sealed(backup.name, _listing(log, origin), order, node)
         case restic.Prune():
             return _pruned(order, log)
+        case restic.ListKeys():
+            return restic.KeyListing(tuple(_listed_key(object_at(entry)) for entry in list_at(_output(log))))
     return Done()
+
+
+def _listed_key(entry: JsonObject) -> restic.ListedKey:
+    return restic.ListedKey(str(entry["id"]), str(entry["userName"]), str(entry["hostName"]), bool(entry["current"]))
 
 
 def _pruned(order: Order, log: Sequence[LogLine]) -> Outcome:

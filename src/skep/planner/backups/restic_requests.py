@@ -6,7 +6,7 @@ of a first pass by itself, and a restore of `/volumes` includes the owner and mo
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import assert_never
 
@@ -15,6 +15,7 @@ from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
 from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.model.swarm_errors import MUST_EXIST
+from skep.planner.backups import job_keys
 from skep.planner.backups.restic_batches import BATCH_SCRIPT, SLOTS_MAX, BatchEntry, batch_arguments
 from skep.planner.backups.restic_reads import READ_FOLDER, SHORT_READS, SPACE_DIVISOR
 from skep.planner.backups.restic_tags import (
@@ -47,6 +48,9 @@ NO_VOLUME_CODE = 20
 DISK_FULL_CODE = 28
 SILENT_CODE = 29
 
+WRONG_PASSWORD_CODE = 12
+"""restic's exit code if no key opens the repository. It has done nothing else by then."""
+
 FULL_DISK_S = 5
 """A backup or a read fails once its node's disk has been full for this long."""
 
@@ -76,7 +80,15 @@ SCRIPT = f"""
 trap 'kill $! 2>/dev/null; wait $!; exit 130' TERM INT
 for name in $SKEP_SECRETS; do export "$name=$(cat "{_SECRETS}/$name")"; done
 await() {{ "$@" & echo $! >{_CHILD}; wait $!; }}
-call() {{ await restic --json ${{SKEP_SSH:+"--option=sftp.args=-oBatchMode=yes $SKEP_SSH"}} "$@"; }}
+attempt() {{ await restic --json ${{SKEP_SSH:+"--option=sftp.args=-oBatchMode=yes $SKEP_SSH"}} "$@"; }}
+call() {{
+    if [ -n "$SKEP_KEY_ID" ]; then
+        attempt --key-hint="$SKEP_KEY_ID" --password-file="$SKEP_KEY_FILE" "$@"; opened=$?
+        [ $opened = {WRONG_PASSWORD_CODE} ] || return $opened
+        SKEP_KEY_ID=
+    fi
+    attempt "$@"
+}}
 locking() {{
     call "$@"; code=$?
     [ $code = 11 ] || return $code
@@ -124,7 +136,7 @@ measure)
     entries=$(ls -A "$2" | wc -l)
     stat -f -c '{{"blocks":%a,"block":%S,'"$used"',"entries":'"$entries}}" "$2"; exit;;
 idle) sleep 604800 & wait $!; exit;;
-init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code;;
+init) call cat config --no-lock >/dev/null; code=$?; [ $code = 10 ] || exit $code; SKEP_KEY_ID=;;
 backup)
     [ -d "$2" ] || exit {NO_VOLUME_CODE}
     end_on_full_disk
@@ -170,8 +182,10 @@ its disk. Otherwise a power cut would bring old or empty files back after the pi
 
 `unlock` runs twice, because it spares a lock whose process ID one of its own threads happens to have.
 
-Each run of restic spends half a second on the key. restic names its cache after the repository's ID, so a job that has
-saved a snapshot takes the ID from the folder in which that is cached. Any other job asks restic.
+With SKEP_KEY_ID, restic first tries that job key, and then the user's password. A new repository gets only the latter.
+
+restic names its cache after the repository's ID, so a job that has saved a snapshot takes the ID from the folder in
+which that is cached. Any other job asks restic.
 
 With SKEP_DATABASE, a backup tags its snapshot with the version of each data folder of PostgreSQL in it.
 
@@ -218,6 +232,9 @@ class JobInputs:
 
 def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], network_id: str) -> JsonObject:
     """The spec of the service that runs a job on a Swarm: one replica that never restarts, not Swarm's job mode."""
+    if inputs.repository:
+        inputs = replace(inputs, repository=job_keys.with_key(inputs.repository, inputs.first, secret_ids))
+    limits: JsonObject = {"Limits": {"NanoCPUs": job_keys.NANO_CPUS}}
     secrets = inputs.repository.secrets if inputs.repository else {}
     references: list[Json] = [
         {"SecretID": secret_ids[source], "SecretName": source, "File": _secret_file(variable)}
@@ -235,6 +252,7 @@ def service_body(inputs: JobInputs, name: str, secret_ids: Mapping[str, str], ne
             "Placement": {"Constraints": [node]},
             "RestartPolicy": {"Condition": "none"},
             "LogDriver": {"Name": "json-file", "Options": _LOG},
+            **({"Resources": limits} if isinstance(inputs.first.action, restic.AddKey) else {}),
         },
         "EndpointSpec": {"Mode": "dnsrr"},
     }
@@ -469,14 +487,27 @@ def _arguments(order: Order, origin_id: str) -> Sequence[str]:  # noqa: C901, PL
             return ["read", snapshot, *([base] if base else [])]
         case restic.ListSnapshots(volume):
             return ["snapshots", "--no-lock", *([f"--tag={VOLUME_TAG}{volume}"] if volume else [])]
-        case restic.Prune():
-            return ["prune", "--cleanup-cache"]
-        case restic.Check(read_percent):
-            return ["check", *([f"--read-data-subset={read_percent}%"] if read_percent else [])]
+        case restic.Prune() | restic.Check() | restic.ListKeys() | restic.AddKey() | restic.RemoveKey():
+            return _upkeep_arguments(action)
         case restic.Measure(volume):
             return ["measure", path_of(volume)]
         case _:
             assert_never(action)
+
+
+def _upkeep_arguments(action: restic.OfUpkeep) -> list[str]:
+    match action:
+        case restic.Prune():
+            return ["prune", "--cleanup-cache"]
+        case restic.Check(read_percent):
+            return ["check", *([f"--read-data-subset={read_percent}%"] if read_percent else [])]
+        case restic.ListKeys():
+            return ["key", "list", "--no-lock"]
+        case restic.AddKey():
+            password = f"--new-password-file={_SECRETS}/{job_keys.FILE_VARIABLE}"
+            return ["key", "add", password, f"--user={job_keys.USER}", f"--host={action.host}"]
+        case restic.RemoveKey(id):
+            return ["key", "remove", id]
 
 
 def _reading_options(backup: restic.Backup) -> list[str]:
