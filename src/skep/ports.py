@@ -53,6 +53,7 @@ from skep.model.spec import Allocation
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
 from skep.model.stop_signals import StopTarget
+from skep.model.swaps import SwapAction, SwappedVolume, SwapReport
 from skep.model.unsaved import FillPart, Listing
 from skep.model.urls import UrlCheck, UrlReply
 
@@ -541,6 +542,13 @@ class Freezer(Protocol):
 
         The action outlives the connection and this server. A clean-up that has failed is started again.
         """
+
+
+class Swapper(Protocol):
+    """The swaps of restores on the host of an `ssh://` endpoint. RejectedError if the login cannot become root."""
+
+    async def run(self, endpoint: str, action: SwapAction, volumes: Sequence[SwappedVolume]) -> SwapReport:
+        """Carry out the action for these volumes, or as much of it as is left."""
 
 
 class Clusters(Protocol):

@@ -41,6 +41,7 @@ class System:
     ports: the reply of each port to other hosts.
     freeze_faults: the reports of the next freezes.
     watch_s: the duration of a backup's watch. A volume can only be found busy if this is not 0.
+    swap_obstacle: why it cannot swap volumes. `after_rename` is called after each rename of a swap.
     """
 
     outcome: Outcome = field(default_factory=Outcome)
@@ -61,6 +62,9 @@ class System:
     watch_s: float = 0.0
     freezes: dict = field(default_factory=dict)
     records: dict = field(default_factory=dict)
+    swap_obstacle: str = ""
+    after_rename: Callable[[], None] = lambda: None
+    asides: dict = field(default_factory=dict)
 
 
 def boot_id(host: Host) -> str:

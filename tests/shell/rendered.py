@@ -30,6 +30,7 @@ from skep.model.hosts import Install
 from skep.model.installation import Setup, Stamp, StoreKind
 from skep.model.leadership import LeaderView
 from skep.model.stack import ServiceOptions
+from skep.model.swaps import SwapAction, SwappedVolume
 from skep.planner.backups import restic_batches, restic_requests
 from skep.planner.doctor import mounts
 from skep.planner.doctor import requests as doctor
@@ -45,6 +46,7 @@ from skep.source import git_program
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh import connections, host_control, kept_logs
 from skep.system.ssh.freezer import SshFreezer
+from skep.system.ssh.swapper import SshSwapper
 from tests.shell.findings import Script
 
 ADDRESS = "192.0.2.1"
@@ -253,6 +255,7 @@ async def _maintenance() -> list[Script]:
         control.start(endpoint, "id", WORDS),
         control.try_ports(endpoint, ADDRESS, [80]),
         freezer.obstacle(endpoint),
+        SshSwapper(ssh).run(endpoint, SwapAction.SWAP, [SwappedVolume(WORDS, WORDS, WORDS)]),
         freezer.run(endpoint, FreezeOrder(FreezeAction.WATCH, WORDS, 1, (WORDS,), is_frequent=True)),
     ):
         await ssh.record(call)

@@ -45,6 +45,7 @@ from tests.sim.faults import (
     gated_freezer,
     gated_host_control,
     gated_instances,
+    gated_swapper,
 )
 from tests.sim.loop import SimClock
 from tests.sim.world import World, keeps_quorum, one_init
@@ -175,6 +176,7 @@ class Simulation:
             logins=self.logins,
             host_control=gated_host_control(self.world, self.systems, gate),
             freezer=gated_freezer(self.world, self.systems, gate),
+            swapper=gated_swapper(self.world, self.systems, gate),
             mark_of_login=self._mark_of_login,
             ask_server=self.ask_server,
             kept_logs=self.kept_logs,

@@ -15,6 +15,7 @@ from tests.fakes.engine import FakeEngine, FakeEngines
 from tests.fakes.freezer import FakeFreezer
 from tests.fakes.host_control import FakeHostControl, System
 from tests.fakes.instances import SimInstances
+from tests.fakes.swapper import FakeSwapper
 from tests.sim.container_hosts import AloneEngine
 from tests.sim.loop import SimClock
 from tests.sim.world import World
@@ -176,6 +177,7 @@ _Instances = _gated(
 )
 _HostControl = _gated(FakeHostControl, acts="start forget reboot", reads="boot engine_versions try_ports command")
 _Freezer = _gated(FakeFreezer, acts="run", reads="obstacle")
+_Swapper = _gated(FakeSwapper, acts="run", reads="")
 
 
 class GatedEngines(FakeEngines):
@@ -199,6 +201,12 @@ def gated_freezer(world: World, systems: Mapping[str, System], gate: Gate) -> Fa
     freezer = _Freezer(world.restic, world.host, systems)
     freezer.gate = gate
     return cast(FakeFreezer, freezer)
+
+
+def gated_swapper(world: World, systems: Mapping[str, System], gate: Gate) -> FakeSwapper:
+    swapper = _Swapper(world.restic, world.host, systems)
+    swapper.gate = gate
+    return cast(FakeSwapper, swapper)
 
 
 def gated_host_control(world: World, systems: Mapping[str, System], gate: Gate) -> FakeHostControl:

@@ -172,7 +172,7 @@ class Backup:
     twin: the official image of its real version, such as `mysql:8.4`, if its name tells none and a node does.
     old_node: the name of the node, if the data is its old copy. That also counts as replaced.
     manifest: the set of a dump, with that part alone. The dump's tags record it, so that it is usable without a seal.
-    staged: the scratch volume with a staged copy of `volume`, which is read in its place.
+    staged: the volume with a staged copy of `volume`, or with its replaced data, which is read in its place.
     parent: the snapshot that supplies each file whose inode, size, mtime and ctime are still the same.
     ignores_ctime: the ctime does not count, because the links of a staged copy have changed it.
     """

@@ -49,6 +49,8 @@ class TransferStep(StrEnum):
     """Wait until the repository can be locked, before a restore stops anything."""
     READ = "read"
     """Read the whole snapshot that is about to replace data."""
+    STAGE = "stage"
+    """Restore that snapshot beside the live data, for a swap."""
     FIRST_SAVE = "first-save"
     """Take a draft of the data that a restore will overwrite, while the services run. It may be torn."""
     FIRST_READ_BACK = "first-read-back"
@@ -56,7 +58,7 @@ class TransferStep(StrEnum):
     MEASURE = "measure"
     """Look for data on the target."""
     SAVE = "save"
-    """Take a snapshot of the data that is about to be overwritten."""
+    """Take a snapshot of the data that is about to be overwritten, or that a swap has set aside."""
     READ_BACK = "read-back"
     """Read that snapshot. It may refer to data that the repository has lost."""
     KEEP = "keep"
@@ -89,6 +91,10 @@ class TransferStep(StrEnum):
     """Wait until the restore of the stack has loaded those volumes."""
     UNDO = "undo"
     """Return a half-restored copy to the snapshot of `save`."""
+    SWAP = "swap"
+    """Have the hosts set the old data aside, and rename the restored copies into its place."""
+    SWAP_BACK = "swap-back"
+    """Have the hosts return the old data."""
     PIN = "pin"
     """Tie the services to the node whose copy counts from now on."""
     START = "start"
@@ -389,6 +395,7 @@ class TransferItem:
     skips_draft: the present attempt saves its staged copy straight on top of the parent.
     is_running: a backup copies it while its writers run.
     uploaded_bytes: what the finished passes of a backup have added to the repository, drafts included.
+    aside: the volume that gets its old data in a swap. `is_aside` is set while its host is known to have that there.
 
     The other fields are for the volumes of a stack:
 
@@ -437,6 +444,8 @@ class TransferItem:
     may_use_parent: bool = False
     changed_bytes: int | None = None
     skips_draft: bool = False
+    aside: str = ""
+    is_aside: bool = False
 
     @property
     def used_parent(self) -> Parent | None:
@@ -590,6 +599,9 @@ class StoredTransfer:
     is_frequent: it serves a policy's `every`, so it has a low priority and a shorter freeze.
     has_timed_out: a host has ended one of its freezes at the limit.
 
+    A restore `is_swap` if it swaps its volumes with restored copies. `staged_on` then has the nodes of these copies and
+    of the old data, and `attempt` counts the failed saves of that.
+
     For the volumes of a stack:
 
     set_id: the set that it saves or restores. `source_stack` is set if that is another stack's.
@@ -636,11 +648,19 @@ class StoredTransfer:
     is_frequent: bool = False
     has_timed_out: bool = False
     is_unbatched: bool = False
+    is_swap: bool = False
 
     @property
     def present_jobs(self) -> tuple[StoredJob, ...]:
-        """The jobs of the present step."""
-        return tuple(job for job in self.jobs if job.step is self.transfer.step)
+        """The jobs of the present step. After a swap, the save begins during the start."""
+        step = TransferStep.SAVE if self.transfer.step is TransferStep.START else self.transfer.step
+        return tuple(job for job in self.jobs if job.step is step)
+
+    @property
+    def saves_aside(self) -> bool:
+        """Whether the present step saves or reads back the data that a swap has set aside."""
+        is_saving = self.transfer.step in (TransferStep.SAVE, TransferStep.READ_BACK)
+        return is_saving and any(item.is_aside for item in self.items)
 
     @property
     def unhindered_s(self) -> float:

@@ -46,6 +46,7 @@ from skep.system.ssh.freezer import SshFreezer
 from skep.system.ssh.host_control import SshHostControl
 from skep.system.ssh.kept_logs import SshKeptLogs
 from skep.system.ssh.keys import MachineKeys
+from skep.system.ssh.swapper import SshSwapper
 from skep.system.url_probes import HttpProbes
 
 # --- This host's engine
@@ -200,6 +201,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         logins=SshLogins(ssh, keys),
         host_control=SshHostControl(ssh),
         freezer=SshFreezer(ssh),
+        swapper=SshSwapper(ssh),
         kept_logs=SshKeptLogs(ssh),
         log_files=LogFolder(settings.state_dir / LOGS_FOLDER),
         fence=access.fence,

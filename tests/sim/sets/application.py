@@ -12,6 +12,7 @@ from typing import Any
 
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.sets import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
+from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, SimRepository, writers
@@ -131,7 +132,7 @@ class Application(Database):
         names = [*(service.name for service in self.swarm.services.listed()), *self.names("network")]
         volumes = [name for machine in self.sim.world.machines.values() for name in machine.host.volumes]
         return [name for name in names if name.startswith("skep-")] + [
-            v for v in volumes if v.startswith(SCRATCH_PREFIX)
+            v for v in volumes if v.startswith((SCRATCH_PREFIX, INCOMING_PREFIX, ASIDE_PREFIX))
         ]
 
     def sealed(self) -> list[dict[str, Content]]:

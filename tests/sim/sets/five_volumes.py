@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from skep.model.sets import StackTransfer, StackTransferKind
 from skep.model.transfers import StoredTransfer
+from tests.fakes.host_control import System
 from tests.fakes.restic import TICK_S, Content
 from tests.sim.loop import as_test
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application
@@ -27,7 +28,7 @@ class FiveVolumes(Application):
         if mounts[2:]:
             self.file["services"]["mailer"] = self.web | {"volumes": mounts[2:]}
 
-    async def open_on(self, nodes: int) -> None:
+    async def open_on(self, nodes: int, *, swaps: bool) -> None:
         for volume in self.volumes:
             is_apart = nodes == 2 and volume in self.files[:2]
             await (self.pin_apart(DATA, volume) if is_apart else self.pin_apart(volume))
@@ -36,6 +37,12 @@ class FiveVolumes(Application):
         await self.let_machines_stay_dead()
         if self.policy["while"] == "frozen":
             self.sim.node_endpoints["managers"] = "ssh://{hostname}"
+        for system in self.systems():
+            system.swap_obstacle = "" if swaps else "its disk is unusual"
+
+    def systems(self) -> list[System]:
+        """Those of the volumes' hosts."""
+        return [self.sim.systems[name] for name in dict.fromkeys(self.home(v).host.name for v in self.volumes)]
 
     async def begin(self, kind: StackTransferKind) -> None:
         await self.start(kind, force=kind is RESTORE)
@@ -139,9 +146,17 @@ class FiveVolumes(Application):
 
 
 def run_five(
-    test: Callable[[FiveVolumes], Awaitable[None]], nodes: int = 1, mode: str = "frozen", files: Sequence[str] = FILES
+    test: Callable[[FiveVolumes], Awaitable[None]],
+    nodes: int = 1,
+    mode: str = "frozen",
+    files: Sequence[str] = FILES,
+    *,
+    swaps: bool = False,
 ) -> None:
-    """Run a test in virtual time. The stack has one set, and newer rows. `mode` is its policy's `while`."""
+    """Run a test in virtual time. The stack has one set, and newer rows. `mode` is its policy's `while`.
+
+    Unless it `swaps`, a restore writes the volumes during its stop.
+    """
 
     async def main() -> None:
         app = FiveVolumes(files)
@@ -151,7 +166,7 @@ def run_five(
             await app.life.ready()
             await app.form_swarm()
             app.restic.add_secret(app.swarm)
-            await app.open_on(nodes)
+            await app.open_on(nodes, swaps=swaps)
             await app.back_up_and_go_on()
             await app.sim.clock.sleep(15)  # a prune follows the first backup
             await test(app)

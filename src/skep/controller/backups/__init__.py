@@ -8,7 +8,7 @@ services or containers that run restic on the volume's node. A *pin* keeps a ser
 2. `driver.py` then observes, stores the next state, and only then acts. Read it first. It sees the cluster through
    `cluster_volumes.py`, prepares a stop with `stop_checks.py`, and runs jobs through `restic_jobs.py`, at the pace of
    `job_work.py`. `job_states.py` reads their outcomes. `node_freezes.py` has hosts freeze the writers of a backup that
-   needs no stop.
+   needs no stop, and `node_swaps.py` has them swap the volumes of a restore.
 3. The driver stops no service itself. `guard.py` makes a workload's own reconcile keep it stopped while a transfer asks
    for that, and ends the stop at its deadline even if the driver is stuck.
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.backups.marks import Marks
 from skep.controller.backups.node_freezes import NodeFreezes
+from skep.controller.backups.node_swaps import NodeSwaps
 from skep.controller.backups.stop_checks import StopChecks
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
@@ -99,6 +100,7 @@ class ClusterVolumes:
     stops: StopChecks
     freezes: NodeFreezes
     early_stops: EarlyStops
+    swaps: NodeSwaps
 
     # --- Requests
 

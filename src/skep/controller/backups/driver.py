@@ -23,7 +23,7 @@ from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
-from skep.planner.backups import batches, orders, steps
+from skep.planner.backups import batches, orders, steps, swaps
 from skep.planner.backups.progress import Count, StepCounts, counted, sum_of
 from skep.planner.backups.records import with_progress
 from skep.planner.backups.reports import end_event
@@ -166,10 +166,11 @@ class TransferDriver:
     async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Look for files that the stop would delete. That takes time, so the facts are then observed again."""
         self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, Count()))
-        check = await self._cluster_volumes.stops.prepare(
-            stored, facts.observed or await self._cluster_volumes.observe(stored)
+        observed = facts.observed or await self._cluster_volumes.observe(stored)
+        check, swap_fault = await asyncio.gather(
+            self._cluster_volumes.stops.prepare(stored, observed), self._cluster_volumes.swaps.prepare(stored)
         )
-        return replace(await self._observe(stored, work), stop_check=check)
+        return replace(await self._observe(stored, work), stop_check=replace(check, swap_fault=swap_fault))
 
     async def _has_cluster(self, transfer: Transfer) -> bool:
         return transfer.cluster in await self._cluster_volumes.clusters.names()
@@ -188,13 +189,15 @@ class TransferDriver:
                 states = await self._jobs.watch(*(orders.order_of(stored, job) for job in batch))
                 jobs |= zip(volumes, states, strict=True)
         work.note_bytes(jobs.values())
+        swapped = await self._cluster_volumes.swaps.run(stored)
         all_jobs_run = bool(jobs) and all(state and not state.outcome for state in jobs.values())
-        if not steps.needs_observation(stored) or (all_jobs_run and work.since(work.observed_s) < OBSERVE_S):
-            return TransferFacts(0.0, jobs=jobs)
+        only_awaits_jobs = all_jobs_run and stored.transfer.step is not TransferStep.START
+        if not steps.needs_observation(stored) or (only_awaits_jobs and work.since(work.observed_s) < OBSERVE_S):
+            return TransferFacts(0.0, jobs=jobs, swaps=swapped)
         reports = await self._cluster_volumes.freezes.run(stored)  # the one call both starts and observes
         work.observed_s = self._clock.monotonic_s()
         observed = await self._cluster_volumes.observe(stored)
-        return TransferFacts(0.0, jobs=jobs, reports=reports, observed=work.kills.added_to(observed))
+        return TransferFacts(0.0, jobs=jobs, reports=reports, swaps=swapped, observed=work.kills.added_to(observed))
 
     def _completed(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Add the facts that need no call: the time, the term, and the other transfers as they are right now."""
@@ -259,9 +262,18 @@ class TransferDriver:
         if not stored.staged_on:
             return stored
         transfer = stored.transfer
+        if any(item.aside for item in stored.items) and await self._has_cluster(transfer):
+            return await self._clean_after_swap(stored)
         is_given_up = self._clock.wall_s() - transfer.ended_s > CLEAN_UP_S or not await self._has_cluster(transfer)
         left = () if is_given_up else await self._cluster_volumes.freezes.clean(stored)
         return await self._records.change_transfer(transfer, lambda now: replace(now, staged_on=left)) or stored
+
+    async def _clean_after_swap(self, stored: StoredTransfer) -> StoredTransfer:
+        """Clean up the hosts of a swap after its end, since it can take long to delete the old data."""
+        if stored.transfer.is_active:
+            return stored
+        cleaned = partial(swaps.after_clean_up, reports=await self._cluster_volumes.swaps.clean(stored))
+        return await self._records.change_transfer(stored.transfer, cleaned) or stored
 
     # --- Spent jobs: those that have ended or were given up
 

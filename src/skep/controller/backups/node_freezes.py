@@ -1,30 +1,22 @@
 """Reaches the hosts of a backup `while: frozen`. `planner/backups/freezes.py` decides what they do."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from skep.controller.clusters.registry import ClusterRegistry
-from skep.model.engine import Node
-from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
+from skep.controller.backups.node_logins import LASTING, NO_LOGINS, PASSING, NodeLogins
+from skep.model.errors import RefusedError
 from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
 from skep.model.transfers import StoredTransfer, TransferItem
 from skep.planner.backups import freezes
 from skep.ports import Freezer
 
-_PASSING = (UnavailableError, NotReadyError)
-_LASTING = (RefusedError, RejectedError, NotFoundError)
-
 
 @dataclass(frozen=True, slots=True)
 class NodeFreezes:
-    """Sends the orders of frozen backups to the hosts of a Swarm's nodes.
+    """Sends the orders of frozen backups to the hosts of a Swarm's nodes."""
 
-    login_of: returns the `ssh://` endpoint of a cluster's node, or raises RefusedError if it has none.
-    """
-
-    clusters: ClusterRegistry
-    login_of: Callable[[str, Node], Awaitable[str]]
+    logins: NodeLogins
     freezer: Freezer | None
 
     async def plan(self, cluster: str, items: Sequence[TransferItem]) -> tuple[tuple[TransferItem, ...], list[str]]:
@@ -53,27 +45,21 @@ class NodeFreezes:
         try:
             freezer, endpoint = await self._reach(cluster, node_id)
             return await freezer.obstacle(endpoint)
-        except _PASSING:
+        except PASSING:
             return ""
-        except _LASTING as error:
+        except LASTING as error:
             return str(error)
 
     async def _run(self, cluster: str, node_id: str, order: FreezeOrder) -> FreezeReport:
         try:
             freezer, endpoint = await self._reach(cluster, node_id)
             return await freezer.run(endpoint, order)
-        except _PASSING as error:
+        except PASSING as error:
             return FreezeReport(FreezeState.UNREACHABLE, str(error))
-        except _LASTING as error:
+        except LASTING as error:
             return FreezeReport(FreezeState.FAILED, str(error))
 
     async def _reach(self, cluster: str, node_id: str) -> tuple[Freezer, str]:
         if self.freezer is None:
-            raise RefusedError("this server logs in to no host")
-        manager = await self.clusters.manager(cluster)
-        node = next((node for node in await manager.nodes() if node.id == node_id), None)
-        if node is None:
-            raise NotFoundError("it has left the Swarm")
-        if node.state == "down":
-            raise UnavailableError("it is down")
-        return self.freezer, await self.login_of(cluster, node)
+            raise RefusedError(NO_LOGINS)
+        return self.freezer, await self.logins.endpoint(cluster, node_id)

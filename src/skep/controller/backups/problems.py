@@ -24,6 +24,7 @@ from skep.planner.backups.expected_stops import stop_problems
 from skep.planner.backups.kills import kill_problems
 from skep.planner.backups.lost_nodes import ClusterBackups, part_backups
 from skep.planner.backups.members import CoveredStack
+from skep.planner.backups.old_copies import aside_problems
 from skep.planner.backups.problems import (
     hold_problems,
     lock_problems,
@@ -135,6 +136,7 @@ class BackupProblems:
         problems += await self._uncovered.problems()
         problems += lock_problems(self._active())
         problems += restore_problems(self._active())
+        problems += aside_problems(self._records.unfinished())
         self._publish("backups", problems)
         return bool(starts or stacks or problems)
 

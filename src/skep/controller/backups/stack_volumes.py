@@ -70,7 +70,11 @@ class StackVolumes:
         one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
         spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *one_per_node))])
         stored, free, notes = stack_volumes.with_space(stored, spaces, ignore_space=request.ignore_space)
-        return StackVolumesPlan(stack_volumes.plan_view(stored, observed, [*mount_notes, *notes]), stored.items, free)
+        stored, swap_notes = await self._cluster_volumes.swaps.plan(
+            stored, (spaces[item.volume] for item in stored.items), ignore_space=request.ignore_space
+        )
+        view = stack_volumes.plan_view(stored, observed, [*mount_notes, *notes, *swap_notes])
+        return StackVolumesPlan(view, stored.items, free)
 
     async def _routed(self, request: StackVolumesRequest) -> tuple[StackVolumesRequest, list[str]]:
         """Give the request's items their nodes. Also returns notes on what a backup leaves out, or cannot freeze."""

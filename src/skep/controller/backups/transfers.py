@@ -137,13 +137,14 @@ class Transfers:
         assert node is not None
         known = old_copies_by_node(self.records.document(cluster, volume), survey.data.nodes).get(node.id)
         seen = await self._cluster_volumes.pins.look_for(cluster, volume, [node])
-        item = old_copies.item_of(survey, volume, node, known, seen)
+        aside = old_copies.aside_item(self.records.unfinished(), cluster, volume, node)
+        item = aside or old_copies.item_of(survey, volume, node, known, seen)
         repository = plans.repository_for(request, await self._policy(cluster, volume), self._jobs.repositories)
         bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
         stored = old_copies.new_transfer(bare, item, old_copies.reader_of(item, survey.specs, self._shell_image))
         if active := self.records.rival(cluster, [volume]):
             raise RefusedError(plans.busy_refusal(active))
-        in_use = safeguards.old_copy_in_use(stored, await self._cluster_volumes.observe(stored))
+        in_use = "" if aside else safeguards.old_copy_in_use(stored, await self._cluster_volumes.observe(stored))
         await self._require_possible(stored, [in_use] if in_use else [])
         return stored, old_copies.plan_view(stored.transfer)
 
@@ -180,7 +181,8 @@ class Transfers:
         will_save = not request.no_save and any(item.must_save for item in stored.items)
         if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository
             raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
-        return stored, [*unread_notes, *snapshot_notes, *version_notes, *space_notes]
+        stored, swap_notes = await self._cluster_volumes.swaps.plan(stored, spaces, ignore_space=request.ignore_space)
+        return stored, [*unread_notes, *snapshot_notes, *version_notes, *space_notes, *swap_notes]
 
     async def _check_versions(
         self, stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]]

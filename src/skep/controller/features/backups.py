@@ -7,6 +7,8 @@ from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.copy_watch import CopyWatch
 from skep.controller.backups.driver import TransferDriver
 from skep.controller.backups.node_freezes import NodeFreezes
+from skep.controller.backups.node_logins import NodeLogins
+from skep.controller.backups.node_swaps import NodeSwaps
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.problems import BackupProblems
 from skep.controller.backups.repository_health import RepositoryHealth
@@ -40,6 +42,7 @@ class BackupFeature(Feature):
         events = core.event_log
         self._is_shared = options.host is not None
         records = core.pins.transfers
+        logins = NodeLogins(world.clusters, core.node_engines.login_of)
         cluster_volumes = ClusterVolumes(
             core.catalog,
             core.observations,
@@ -52,8 +55,9 @@ class BackupFeature(Feature):
             core.marks,
             core.database_images,
             StopChecks(core.finds, core.previous_logs.save),
-            NodeFreezes(world.clusters, core.node_engines.login_of, world.freezer),
+            NodeFreezes(logins, world.freezer),
             core.early_stops,
+            NodeSwaps(logins, world.swapper),
         )
         self.cluster_volumes = cluster_volumes
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)

@@ -37,6 +37,7 @@ from skep.ports import (
     Senders,
     Source,
     Store,
+    Swapper,
     UrlProbes,
     no_fence,
 )
@@ -141,6 +142,7 @@ class Dependencies:
     shared_volumes: the clusters whose volumes lie on a shared file system, and need no pins.
     host_control: without it, no host can be maintained.
     freezer: without it, a backup `while: frozen` stops its writers.
+    swapper: without it, a restore writes the volumes while their services are stopped.
     log_files: without them, a stop saves no output.
     kept_logs: without them, or outside an installation, logs reach only as far back as Docker's.
     """
@@ -165,6 +167,7 @@ class Dependencies:
     url_probes: UrlProbes = field(default_factory=_NoUrlProbes)
     host_control: HostControl | None = None
     freezer: Freezer | None = None
+    swapper: Swapper | None = None
     log_files: LogFiles | None = None
     kept_logs: KeptLogs | None = None
     ask_server: AskServer = no_other_server

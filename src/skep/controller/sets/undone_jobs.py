@@ -76,7 +76,10 @@ class UndoneJobs:
         if not (document.job_marks or document.unmarked):
             return document
         jobs = await self._jobs(document.stack, {mark.job for mark in document.job_marks})
-        marks = {job.name: await self._lasting(job, _marks_of(job, document.job_marks)) for job in jobs}
+        clusters = {mark.cluster for mark in document.job_marks}
+        restores = [stored for cluster in clusters for stored in self.pins.transfers.of_stack(cluster, document.stack)]
+        known = rules.with_saved_data(document.job_marks, restores)
+        marks = {job.name: await self._lasting(job, _marks_of(job, known)) for job in jobs}
         active = {stored.owner for stored in document.transfers if stored.transfer.is_active}
         unmarked = []
         for backup in document.unmarked:

@@ -1,14 +1,14 @@
 """Finds the volumes for which a transfer's step has work, and puts that work into as few jobs as possible.
 
 A node gets one job, a *batch*, for all its volumes. The batch also does the following steps, up to the first that needs
-a decision of the leader. So a restore has three jobs on each node:
+a decision of the leader. So a restore that swaps has two jobs on each node, and any other has three:
 
 1. While the services run: test the lock, read the wanted snapshots, save drafts of the volumes, and read them back.
 2. After the stop: save the current data again, and read its changes back.
 3. Once the IDs of those snapshots are stored, and the volumes are marked as partial: write the volumes.
 
 `steps.py` still takes the outcomes step by step and volume by volume, with its checks before each. Only steps that
-write no volume run ahead, so their work can be dropped at any time. `restic_batches.py` has the script of a batch.
+write no live volume run ahead, so their work can be dropped at any time. `restic_batches.py` has the script of a batch.
 """
 
 from collections import defaultdict
@@ -23,8 +23,8 @@ from skep.planner.backups.orders import READ_BACKS, owner_of, repository_of, unn
 from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy
 
 _SEQUENCES = (
-    (TransferStep.LOCK, TransferStep.READ, TransferStep.FIRST_SAVE, TransferStep.FIRST_READ_BACK),
-    (TransferStep.SAVE, TransferStep.READ_BACK),
+    (TransferStep.LOCK, TransferStep.STAGE, TransferStep.READ, TransferStep.FIRST_SAVE, TransferStep.FIRST_READ_BACK),
+    (TransferStep.START, TransferStep.SAVE, TransferStep.READ_BACK),
 )
 """The steps that one batch may do after each other."""
 
@@ -47,6 +47,7 @@ def _has_work(stored: StoredTransfer, step: TransferStep, item: TransferItem) ->
         TransferStep.INIT: not stored.has_repository,
         TransferStep.LOCK: item.must_save and item is _first_to_save(stored, stored.target_of(item)[0]),
         TransferStep.READ: comes_from_snapshot and overwrites_data and not item.is_read,
+        TransferStep.STAGE: comes_from_snapshot,
         TransferStep.FIRST_SAVE: overwrites_data,
         TransferStep.FIRST_READ_BACK: bool(item.first_saved),
         TransferStep.MEASURE: gets_data and is_worth_saving(stored, item) and not is_saved_anyway,
@@ -87,6 +88,13 @@ def with_new_jobs(stored: StoredTransfer, items: Sequence[TransferItem]) -> Stor
         name = f"skep-{stored.transfer.kind}-{owner_of(stored)}-{serial}"
         stored = replace(stored, jobs=(*stored.jobs, *_named(batch, name)), serial=serial)
     return stored
+
+
+def with_next_jobs(stored: StoredTransfer) -> StoredTransfer:
+    """Add the jobs of the next step, which then run during the present one."""
+    ahead = replace(stored, transfer=replace(stored.transfer, step=stored.steps[0]), steps=stored.steps[1:])
+    ahead = with_new_jobs(ahead, pending_items(ahead))
+    return replace(stored, jobs=ahead.jobs, serial=ahead.serial)
 
 
 def _must_run_alone(stored: StoredTransfer, item: TransferItem) -> bool:

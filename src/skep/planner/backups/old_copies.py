@@ -3,6 +3,8 @@
 If services leave a copy without a move, as by a restore after the death of its node, only that copy has their last
 writes. Its backup stops nothing, and is read back, because the copy is deleted next. The snapshot counts as replaced
 data: retention leaves it alone, and a restore takes it only by its ID.
+
+The data that a swap has set aside, and could not save, is saved in the same way.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -24,6 +26,7 @@ from skep.model.transfers import (
     TransferStep,
 )
 from skep.model.volumes import volumes_on
+from skep.planner.backups import swaps
 from skep.planner.backups.database_files import database_of
 from skep.planner.backups.plans import why_closed
 from skep.planner.backups.problems import VOLUME
@@ -44,15 +47,29 @@ def item_of(survey: VolumeSurvey, volume: str, node: Node, known: OldCopy | None
     name = node.name
     if is_live_copy(survey, survey.site(volume), node):
         raise RefusedError(f"the copy on node {name} is the one in use. To back it up, leave out --node")
-    if why := why_closed(node):
-        way = "Bring it back first" if node.state == "down" else f"Run `skep activate {name}` first"
-        raise RefusedError(f"node {name} {why}, and takes no job. {way}")
+    _require_open(node)
     if node.id in seen.lacks:
         way = f". To forget its copy, run `skep volume rm {volume} --node {name} --yes`" if known else ""
         raise NotFoundError(f"node {name} has no volume {volume}{way}")
     if known and not known.is_whole:
         raise RefusedError(f"the copy of volume {volume} on node {name} is incomplete, from an interrupted transfer")
     return TransferItem(volume, node.id, name, must_save=True, image=known.image if known else "")
+
+
+def aside_item(transfers: Iterable[StoredTransfer], cluster: str, volume: str, node: Node) -> TransferItem | None:
+    """The item for the oldest unsaved data that a swap has set aside on the node, if there is any."""
+    for stored, item in swaps.left_aside(transfers):
+        if (stored.transfer.cluster, item.volume, item.home_id) == (cluster, volume, node.id):
+            _require_open(node)
+            old = TransferItem(volume, node.id, node.name, must_save=True, image=item.image, twin=item.twin)
+            return replace(old, aside=item.aside, is_aside=True)
+    return None
+
+
+def _require_open(node: Node) -> None:
+    if why := why_closed(node):
+        way = "Bring it back first" if node.state == "down" else f"Run `skep activate {node.name}` first"
+        raise RefusedError(f"node {node.name} {why}, and takes no job. {way}")
 
 
 def reader_of(item: TransferItem, specs: Sequence[WorkloadSpec], shell_image: str) -> CopyReader:
@@ -69,7 +86,10 @@ def new_transfer(bare: Transfer, item: TransferItem, reader: CopyReader) -> Stor
     """Build the first state of an old copy's backup."""
     transfer = replace(bare, source=item.home, source_id=item.home_id, is_of_old_copy=True, reader=reader)
     transfer = replace(transfer, message=describe_step(transfer))
-    return StoredTransfer(transfer, (item,), steps=(TransferStep.SAVE, TransferStep.READ_BACK), since_s=bare.created_s)
+    stored = StoredTransfer(
+        transfer, (item,), steps=(TransferStep.SAVE, TransferStep.READ_BACK), since_s=bare.created_s
+    )
+    return replace(stored, is_swap=True, staged_on=(item.home_id,)) if item.aside else stored
 
 
 def plan_view(transfer: Transfer) -> TransferPlanView:
@@ -145,3 +165,24 @@ def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemVie
         advice=advice,
         command="skep volume ls",
     )
+
+
+def aside_problems(transfers: Iterable[StoredTransfer]) -> Iterator[ProblemView]:
+    """A problem for each volume whose old data a swap has left unsaved. `transfers` are the unfinished ones."""
+    for stored, item in swaps.left_aside(transfers):
+        cluster = stored.transfer.cluster
+        subject = full_name(cluster, item.volume)
+        removal = f"docker volume rm {item.aside}"
+        yield ProblemView(
+            id=f"{VOLUME}/{subject}/Copy/{item.aside}",
+            attention=Attention.NEEDS_YOU,
+            kind=VOLUME,
+            subject=subject,
+            name=item.volume,
+            reason="UnsavedCopy",
+            cause=f"the data that a restore has replaced is only on the disk of node {item.home}",
+            cluster=cluster,
+            since_s=stored.transfer.ended_s,
+            advice=f"Save it with `{swaps.save_command(item)}`. Or delete it with `{removal}` there.",
+            command=f"skep volume history {item.volume}",
+        )

@@ -1,6 +1,7 @@
 """Describes restic's work for each step and volume of a transfer. `batches.py` puts that work into jobs."""
 
 import hashlib
+from collections.abc import Mapping
 from dataclasses import replace
 
 from skep.model import restic
@@ -8,6 +9,7 @@ from skep.model.backup_policy import utc_day
 from skep.model.backup_sets import SetName
 from skep.model.freezes import staged_name
 from skep.model.restic import Order, SnapshotKind
+from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
 from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups.restic_batches import snapshot_saved_by
 
@@ -30,6 +32,7 @@ ON_REPOSITORY = EXCLUSIVE | {TransferStep.LOCK}
 """The steps whose jobs mount no volume of the transfer. Any node can run them."""
 READ_BACKS = {TransferStep.FIRST_READ_BACK: TransferStep.FIRST_SAVE, TransferStep.READ_BACK: TransferStep.SAVE}
 """The steps that read a snapshot back, each with the step that has taken it."""
+_WITHOUT_VOLUME: Mapping[TransferStep, restic.Action] = {TransferStep.INIT: restic.Init(), TransferStep.LOCK: restic.Lock()}
 
 
 def owner_of(stored: StoredTransfer) -> str:
@@ -37,6 +40,11 @@ def owner_of(stored: StoredTransfer) -> str:
     transfer = stored.transfer
     identity = (transfer.cluster, transfer.volume, transfer.id, transfer.created_s)
     return hashlib.sha256(repr(identity).encode()).hexdigest()[:10]
+
+
+def incoming_name(item: TransferItem) -> str:
+    """The name of the volume into which a swap restores the item's snapshot."""
+    return INCOMING_PREFIX + item.aside.removeprefix(ASIDE_PREFIX)
 
 
 def unnamed_job(stored: StoredTransfer, step: TransferStep, item: TransferItem) -> StoredJob:
@@ -85,7 +93,7 @@ def saves_draft(stored: StoredTransfer) -> bool:
 
 def repository_of(stored: StoredTransfer, job: StoredJob) -> str:
     """The repository that a job uses. A restore may read another one than that in which it saves the current data."""
-    reads_wanted_snapshot = job.step in (TransferStep.READ, TransferStep.RESTORE)
+    reads_wanted_snapshot = job.step in (TransferStep.READ, TransferStep.STAGE, TransferStep.RESTORE)
     other = stored.item_of(job.volume).repository if reads_wanted_snapshot else ""
     return other or stored.transfer.repository
 
@@ -113,12 +121,12 @@ def can_end_outage(stored: StoredTransfer) -> bool:
 def _read_back(stored: StoredTransfer, job: StoredJob, item: TransferItem) -> restic.Read:
     """The read of saved data, whose snapshot the same batch may have yet to take. It skips what was read before.
 
-    For the first draft, that is the wanted snapshot. Most uploads, for example, are the same in both.
+    For the first draft and after a swap, that is the wanted snapshot. Most uploads are the same in both.
     """
     taking = (job.name, READ_BACKS[job.step], job.volume)
     place = next((other.place for other in stored.jobs if (other.name, other.step, other.volume) == taking), None)
     snapshot = snapshot_saved_by(place) if place else job.snapshot or _job_snapshot(job.step, item)
-    if job.step is TransferStep.READ_BACK:
+    if job.step is TransferStep.READ_BACK and not stored.is_swap:
         return restic.Read(snapshot, base=item.first_saved)
     is_comparable = not (item.is_dump or item.source) and item.repository in ("", stored.transfer.repository)
     return restic.Read(snapshot, base=item.snapshot if is_comparable else "")
@@ -142,6 +150,7 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         action = restic.Backup(volume, read_all=read_all, part_of=set_of(stored))
         action = replace(action, parent=job.parent, ignores_ctime=step is TransferStep.DRAFT)
         action = replace(action, is_replaced=step is TransferStep.SAVE and not saves_draft(stored))
+        action = replace(action, staged=item.aside if stored.is_swap else "")
         action = replace(
             action, image=item.image, twin=item.twin, old_node=item.home if transfer.is_of_old_copy else ""
         )
@@ -151,6 +160,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
         source = other if other and step is TransferStep.RESTORE else volume
         read_all = step is not TransferStep.FIRST_RESTORE
         action = restic.Restore(volume, job.snapshot, source, read_all=read_all, labels=dict(item.labels))
+    elif step is TransferStep.STAGE:
+        action = restic.Restore(incoming_name(item), job.snapshot, item.source or volume, read_all=True, no_cache=True)
     elif step is TransferStep.READ:
         action = restic.Read(job.snapshot, size_bytes=item.size_bytes)
     elif step in READ_BACKS:
@@ -160,12 +171,8 @@ def _restic_action(stored: StoredTransfer, job: StoredJob, item: TransferItem) -
     elif step is TransferStep.CONFIRM:
         is_manual = not transfer.due_s  # also the backup that a move leaves, which must replace no scheduled one
         action = restic.Confirm(volume, job.snapshot, manual_on=utc_day(transfer.created_s) if is_manual else "")
-    elif step is TransferStep.INIT:
-        action = restic.Init()
     elif step is TransferStep.MEASURE:
         action = restic.Measure(volume, is_expected=job.place is not None)
-    elif step is TransferStep.LOCK:
-        action = restic.Lock()
     else:
-        action = restic.Discard(volume)
+        action = _WITHOUT_VOLUME.get(step, restic.Discard(volume))
     return action

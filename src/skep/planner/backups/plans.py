@@ -52,7 +52,7 @@ from skep.model.volumes import (
     volumes_on,
     without_pins,
 )
-from skep.planner.backups import freezes
+from skep.planner.backups import freezes, swaps
 from skep.planner.backups.choices import choice_refusal
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.database_files import with_images, writing_image
@@ -725,7 +725,7 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
         transfer.target,
         transfer.snapshot,
         transfer.snapshot_s,
-        steps=tuple(_step_lines(stored, ", ".join(stops))),
+        steps=tuple(swaps.plan_lines(stored, stops) if stored.is_swap else _step_lines(stored, ", ".join(stops))),
         stops=stops,
         stop_s=stored.stop_s if stops and transfer.kind is not RESTORE else 0.0,
         losses=tuple(_losses(stored)),

@@ -11,7 +11,7 @@ from skep.model.restic import JobState
 from skep.model.transfers import StoredTransfer, TransferStep
 from skep.planner.backups import batches
 
-_OF_SNAPSHOT = (TransferStep.READ, TransferStep.FIRST_RESTORE, TransferStep.RESTORE)
+_OF_SNAPSHOT = (TransferStep.READ, TransferStep.STAGE, TransferStep.FIRST_RESTORE, TransferStep.RESTORE)
 """The steps whose total is the snapshot's size. A read reports none, and that of a restore grows as it compares."""
 
 

@@ -30,6 +30,7 @@ _STEPS = {
     TransferStep.CONSTRAIN: "pinning it to {source} first",
     TransferStep.LOCK: "waiting for the lock of repository {repository}",
     TransferStep.READ: "checking that the snapshot can be read",
+    TransferStep.STAGE: "restoring beside the live data on {target}",
     TransferStep.FIRST_SAVE: "saving the current data on {target} before the stop",
     TransferStep.FIRST_READ_BACK: "checking before the stop that the saved data can be read",
     TransferStep.MEASURE: "looking for data on {target}",
@@ -50,6 +51,8 @@ _STEPS = {
     TransferStep.MARK: "marking the new volumes as incomplete",
     TransferStep.LOAD: "waiting until the dumps are loaded",
     TransferStep.UNDO: "returning to the earlier data on {target}",
+    TransferStep.SWAP: "swapping the volumes on {target}",
+    TransferStep.SWAP_BACK: "returning to the earlier data on {target}",
     TransferStep.PIN: "setting the pin",
     TransferStep.START: "starting {services}",
     TransferStep.CONFIRM: "confirming the snapshot",
@@ -57,20 +60,23 @@ _STEPS = {
     TransferStep.DONE: "",
 }
 _OLD_COPY_STEPS = _STEPS | {TransferStep.SAVE: "saving the old copy on {source}"}
+_SWAP_STEPS = _STEPS | {TransferStep.SAVE: "saving the replaced data to {repository}"}
 
 
-def describe_step(transfer: Transfer) -> str:
+def describe_step(transfer: Transfer, *, is_swap: bool = False) -> str:
     """Say what the present step does, such as `copying to offsite`."""
     services = listing(list(transfer.services)) or "its services"
     nodes = {"source": transfer.source, "target": transfer.target}
-    texts = _OLD_COPY_STEPS if transfer.is_of_old_copy else _STEPS
+    texts = _OLD_COPY_STEPS if transfer.is_of_old_copy else _SWAP_STEPS if is_swap else _STEPS
     return texts[transfer.step].format(repository=transfer.repository, services=services, **nodes)
 
 
 def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
     """The sentences that follow the error of a step that guards the target's data, or "". They say how to go on."""
     intact = f". The data on {transfer.target} is untouched."
-    if transfer.step is TransferStep.READ and cause is Cause.DAMAGED:
+    if transfer.step is TransferStep.STAGE and cause is Cause.DISK_FULL:
+        return f"{intact} To write over it, which needs no room for a second copy, add --ignore-space"
+    if transfer.step in (TransferStep.READ, TransferStep.STAGE) and cause is Cause.DAMAGED:
         if transfer.stack:
             return f"{intact} Choose another backup with --at"
         return f"{intact} Choose another snapshot with --at, or restore its readable files with --as NAME"
@@ -83,8 +89,10 @@ def failure_advice(transfer: Transfer, volume: str, cause: Cause) -> str:
 
 
 def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
-    """The commands that return a stack to the data that its restore has replaced. Empty if none of that is kept."""
+    """The commands that return a stack to the data that its restore has replaced. Empty unless that is kept."""
     transfer = stored.transfer
+    if any(item.is_aside and not item.is_read_back for item in stored.items):
+        return ()
     commands = []
     for item in stored.items:
         has_changed_node = item.home_id not in ("", item.target_id)

@@ -26,7 +26,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import freezes, plans
+from skep.planner.backups import freezes, plans, swaps
 from skep.planner.backups.database_files import with_images
 from skep.planner.backups.dependency_order import in_start_order
 from skep.planner.backups.observation import TransferObservation, given_up, guarded_volumes
@@ -245,7 +245,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         size_bytes=None if is_backup else _size(items),
         stack=request.stack,
     )
-    return StoredTransfer(
+    stored = StoredTransfer(
         replace(transfer, message=describe_step(transfer)),
         items,
         steps=freezes.copy_steps(items) if is_backup else _restore_steps(items, saves=not request.no_save),
@@ -258,6 +258,7 @@ def new_transfer(request: StackVolumesRequest, records: Mapping[str, TransferRec
         awaits_dumps=request.awaits_dumps,
         is_frequent=request.is_frequent,
     )
+    return swaps.with_swap(stored) if any(item.aside for item in items) and swaps.is_suited(stored) else stored
 
 
 def _restore_steps(items: Sequence[TransferItem], *, saves: bool) -> tuple[TransferStep, ...]:
@@ -348,8 +349,8 @@ def plan_view(stored: StoredTransfer, observed: TransferObservation, notes: Sequ
     view = plans.plan_view(stored, observed, [*ended, *notes])
     order = in_start_order(view.stops, observed.dependants)
     is_backup = stored.transfer.kind is TransferKind.BACKUP
-    lines = _backup_lines(stored, order) if is_backup else _restore_lines(stored, order)
-    return replace(view, steps=tuple(lines))
+    lines_of = _backup_lines if is_backup else swaps.plan_lines if stored.is_swap else _restore_lines
+    return replace(view, steps=tuple(lines_of(stored, order)))
 
 
 def _backup_lines(stored: StoredTransfer, order: Sequence[str]) -> Iterator[str]:

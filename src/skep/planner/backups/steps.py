@@ -16,6 +16,7 @@ Four rules keep the data, with the checks of `safeguards.py`:
 
 - Data is overwritten only after it was saved and read back, unless the user asks for `--no-save`. Before a restore
   overwrites data, it reads the wanted snapshot too. It reads most of the saved data before the stop, from a draft.
+  A restore that swaps its volumes overwrites nothing: `swaps.py` has its steps.
 - A snapshot counts only if the services were seen stopped from before its start until after its end, unless the user
   asks for `while: running`. `freezes.py` has the rule for `while: frozen`.
 - The pin, which ties services to a node, moves only to a copy that was seen complete, and that no job can still write.
@@ -30,6 +31,7 @@ from skep.model import restic
 from skep.model.durations import duration_text
 from skep.model.freezes import FreezeReport, FreezeState
 from skep.model.restic import Cause, JobFailure, JobState, Snapshot, Space
+from skep.model.swaps import SwapReport, SwapState
 from skep.model.transfers import (
     SAVING,
     StoredJob,
@@ -39,7 +41,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import batches, dependency_order, freezes, kills, parents, safeguards
+from skep.planner.backups import batches, dependency_order, freezes, kills, parents, safeguards, swaps
 from skep.planner.backups.observation import (
     TransferObservation,
     given_up,
@@ -107,10 +109,14 @@ def steps_of(kind: TransferKind, *, item: TransferItem | None = None, saves: boo
 
 @dataclass(frozen=True, slots=True)
 class StopCheck:
-    """The result of a look at the files that a stop would delete: Swarm removes a task's anonymous volumes with it."""
+    """The result of a look at the files that a stop would delete: Swarm removes a task's anonymous volumes with it.
+
+    swap_fault: why the hosts of a swap are not ready for it.
+    """
 
     refusal: str = ""
     warning: str = ""
+    swap_fault: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +131,7 @@ class TransferFacts:
     error: why nothing could be observed.
     stop_check: the driver's answer to the wait PREPARE_STOP, or None if it has not just made that check.
     being_created: the repositories that the backups of stacks are creating.
-    reports: by node ID, the state of the step's action on each host.
+    reports, swaps: by node ID, the state of the step's action on each host.
     """
 
     now_s: float
@@ -138,6 +144,7 @@ class TransferFacts:
     stop_check: StopCheck | None = StopCheck()
     being_created: Collection[str] = ()
     reports: Mapping[str, FreezeReport] = field(default_factory=dict)
+    swaps: Mapping[str, SwapReport] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,13 +164,14 @@ PREPARE_STOP = Wait("looking for files that the stop would delete", WAIT_S + STA
 
 def needs_observation(stored: StoredTransfer) -> bool:
     """Whether the present step depends on the volume's users, nodes or pins."""
-    if stored.transfer.step is TransferStep.WAIT and stored.awaits_dumps:
+    if stored.saves_aside or (stored.transfer.step is TransferStep.WAIT and stored.awaits_dumps):
         return False
     return stored.transfer.step not in (
         *EXCLUSIVE,
         TransferStep.QUEUED,
         TransferStep.MEASURE,
         TransferStep.MARK,
+        TransferStep.SWAP_BACK,
         TransferStep.DONE,
     )
 
@@ -218,15 +226,16 @@ def _next_step(stored: StoredTransfer, now_s: float) -> StoredTransfer:
         stored = replace(stored, is_halted=False, deadline_s=0.0)
     elif step is TransferStep.WATCH:
         stored = freezes.begun_attempt(stored)
-    elif step is TransferStep.MARK:
-        marked = (replace(item, fill="partial") if item.loads_in_place else item for item in stored.items)
-        stored = stored.with_items(marked)
+    elif step in (TransferStep.MARK, TransferStep.SWAP):
+        stored = stored.with_items(
+            replace(item, fill="partial") if item.loads_in_place or stored.is_swap else item for item in stored.items
+        )
     elif step is TransferStep.PIN or (step is TransferStep.STOP and stored.outcome):
         # No deadline may start the services while their pin moves, or cut the way back short.
         stored = replace(stored, deadline_s=0.0)
     elif step is TransferStep.DONE:
         stored = _with_view(stored, ended_s=now_s)
-    return _with_view(stored, message=describe_step(stored.transfer))
+    return _with_view(stored, message=describe_step(stored.transfer, is_swap=stored.is_swap))
 
 
 def _queued_in(step: TransferStep, stored: StoredTransfer) -> tuple[str, ...]:
@@ -277,15 +286,27 @@ def failed(
     backup_still_counts = (
         transfer.kind is TransferKind.BACKUP and step is TransferStep.START and state is TransferState.FAILED
     )
-    if is_on_way_back or backup_still_counts or _is_optional(step, transfer.kind):
+    if stored.saves_aside and state is TransferState.CANCELLED:
+        stored = replace(stored, steps=())
+    if is_on_way_back or backup_still_counts or _is_optional(stored):
         return _next_step(_with_warning(stored, f"{transfer.message}: {error}"), now_s)
     with_error = _with_view(stored, error=error, failed_step=step, cause=cause)
     return _next_step(replace(with_error, outcome=state, steps=_way_back(stored)), now_s)
 
 
-def _is_optional(step: TransferStep, kind: TransferKind) -> bool:
-    """Whether a transfer succeeds without this step. The snapshot of a move is only a by-product."""
-    return step is TransferStep.TIDY or (step is TransferStep.CONFIRM and kind is TransferKind.MOVE)
+def _is_optional(stored: StoredTransfer) -> bool:
+    """Whether a transfer succeeds without its present step.
+
+    The snapshot of a move is only a by-product, and the old data of a swap stays on its disk until it is saved.
+    """
+    step = stored.transfer.step
+    is_by_product = step is TransferStep.CONFIRM and stored.transfer.kind is TransferKind.MOVE
+    return step is TransferStep.TIDY or is_by_product or _follows_swap(stored)
+
+
+def _follows_swap(stored: StoredTransfer) -> bool:
+    """Whether a restore has only its old data left to save."""
+    return stored.saves_aside and stored.transfer.kind is TransferKind.RESTORE
 
 
 def _way_back(stored: StoredTransfer) -> tuple[TransferStep, ...]:
@@ -294,8 +315,15 @@ def _way_back(stored: StoredTransfer) -> tuple[TransferStep, ...]:
     if step is TransferStep.START and stored.transfer.kind is not TransferKind.BACKUP:
         return stored.steps  # nothing is undone, because the services may have written to the target by now
     has_written_live_copy = any(writes_live_copy(stored, item) and item.fill for item in stored.items)
+    if stored.is_swap and any(item.was_partial for item in stored.items):
+        return (TransferStep.START, TransferStep.TIDY)  # see `_swap`
     if step is TransferStep.PIN or has_written_live_copy:
-        return (TransferStep.UNDO, TransferStep.PIN, TransferStep.START, TransferStep.TIDY)
+        return (
+            TransferStep.SWAP_BACK if stored.is_swap else TransferStep.UNDO,
+            TransferStep.PIN,
+            TransferStep.START,
+            TransferStep.TIDY,
+        )
     if step is TransferStep.STOP and stored.dependants:
         return (TransferStep.STOP, TransferStep.START, TransferStep.TIDY)  # see `_finish_stops`
     if stored.is_halted or stored.queued:
@@ -316,6 +344,8 @@ def why_not_cancellable(stored: StoredTransfer) -> str:
     transfer = stored.transfer
     if transfer.kind is TransferKind.BACKUP:
         return "its snapshot is confirmed" if transfer.step in (TransferStep.TIDY, TransferStep.DONE) else ""
+    if stored.saves_aside:  # the cancel ends only the save
+        return ""
     has_reached_pin = transfer.step is TransferStep.PIN or TransferStep.PIN not in stored.steps
     return f"the copy on {transfer.target} is complete, and its services start there" if has_reached_pin else ""
 
@@ -397,6 +427,11 @@ def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
     if conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created):
         return Wait(conflict)
+    if stored.is_swap and (wait := _wait_for_writer(stored, facts, stored.items)):
+        return wait
+    if facts.stop_check and (fault := facts.stop_check.swap_fault):
+        in_place = steps_of(TransferKind.RESTORE, saves=TransferStep.SAVE in stored.steps)
+        return _next_step(_with_warning(swaps.without_swap(stored, in_place), swaps.in_place_text(fault)), facts.now_s)
     # A restore has no deadline, because its services must not start on a half-written copy.
     deadline_s = 0.0 if is_restore else facts.now_s + stored.stop_s
     halted = replace(stored, is_halted=True, halted_s=facts.now_s, deadline_s=deadline_s)
@@ -477,6 +512,35 @@ def _await_hosts_for_stop(stored: StoredTransfer, facts: TransferFacts) -> Decis
     if freezes.stop_awaits_hosts(stored, facts.reports, facts.now_s):
         return Wait()
     return _next_step(freezes.with_stop_reports(stored, facts.reports), facts.now_s)
+
+
+# --- Steps without jobs: swapping
+
+
+def _swap(stored: StoredTransfer, facts: TransferFacts) -> Decision:
+    """SWAP: wait until each host has swapped its volumes. A host that has lost its power goes on when it is back."""
+    if why := safeguards.why_copy_is_invalid(stored, _observation(facts), facts.term):
+        # A service may have written to the new data. `was_partial` rules out the swap back, which would delete that.
+        return failed(stored.with_items(replace(item, was_partial=True) for item in stored.items), why, facts.now_s)
+    failures = {id: report for id, report in facts.swaps.items() if report.state is SwapState.FAILED}
+    return failed(stored, swaps.fault_of(stored, failures), facts.now_s) if failures else _await_swaps(stored, facts)
+
+
+def _await_swaps(stored: StoredTransfer, facts: TransferFacts) -> Decision:
+    """SWAP_BACK, and the end of SWAP: note the hosts that are done, and wait for the others."""
+    reported = swaps.with_reports(stored, facts.swaps)
+    if not swaps.pending_nodes(reported):
+        return _next_step(reported, facts.now_s)
+    return reported if reported != stored else Wait(swaps.fault_of(stored, facts.swaps), STALL_S)
+
+
+def _with_early_save(stored: StoredTransfer, facts: TransferFacts) -> StoredTransfer:
+    """Begin to save the old data of a swap during START, once the services are up or seem to take long."""
+    is_due = bool(stored.transfer.outage_s) or abs(facts.now_s - stored.since_s) >= swaps.SAVE_AFTER_S
+    if not (is_due and TransferStep.SAVE in stored.steps) or stored.jobs:
+        return stored
+    is_blocked = safeguards.repository_conflict(stored, facts.others, facts.being_created)
+    return stored if is_blocked else batches.with_next_jobs(stored)
 
 
 # --- Steps without jobs: loading dumps
@@ -577,8 +641,13 @@ def _pin(stored: StoredTransfer, facts: TransferFacts) -> Decision:
 
 def _start(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     """START: wait until the stopped services run again. The stop was lifted when this step began."""
-    if stored.queued:
-        return _start_dependants(stored, facts)
+    if (saving := _with_early_save(stored, facts)) != stored:
+        return saving
+    return _start_dependants(stored, facts) if stored.queued else _await_services(stored, facts)
+
+
+def _await_services(stored: StoredTransfer, facts: TransferFacts) -> Decision:
+    """Wait for the services, once none is queued any more."""
     observed = _observation(facts)
     transfer = stored.transfer
     services = [user for user in observed.users if user.name in transfer.services]
@@ -646,6 +715,8 @@ def _end(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     if stored.transfer.kind is TransferKind.BACKUP and not stored.outcome and empty:
         warning = f"{', '.join(empty)}: {EMPTY_SNAPSHOT}" if stored.transfer.stack else EMPTY_SNAPSHOT
         stored = _with_warning(stored, warning)
+    for item in swaps.unsaved_items(stored):  # a snapshot that was not read back is no way back
+        stored = _with_warning(_with_item(stored, item.volume, saved=""), swaps.unsaved_text(item))
     return _with_view(stored, state=stored.outcome or TransferState.SUCCEEDED)
 
 
@@ -655,6 +726,8 @@ _STEPS: Mapping[TransferStep, Callable[[StoredTransfer, TransferFacts], Decision
     TransferStep.WAIT: _wait,
     TransferStep.STOP: _stop,
     **dict.fromkeys(freezes.ON_HOSTS, _await_hosts),
+    TransferStep.SWAP: _swap,
+    TransferStep.SWAP_BACK: _await_swaps,
     TransferStep.MARK: _mark,
     TransferStep.LOAD: _load,
     TransferStep.PIN: _pin,
@@ -824,7 +897,7 @@ def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransf
     """Note the success of a job that has no result."""
     if job.step is TransferStep.UNDO:
         stored = _with_item(stored, job.volume, fill="undone")
-    elif job.step is TransferStep.READ:
+    elif job.step in (TransferStep.READ, TransferStep.STAGE):
         stored = _with_item(stored, job.volume, is_read=True)
     elif job.step is TransferStep.READ_BACK:
         stored = _with_item(stored, job.volume, is_read_back=True)
@@ -843,9 +916,21 @@ def _after_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, 
     if cause is Cause.NO_VOLUME and job.place:  # Docker has refused the whole batch, for any one of its volumes
         return replace(_with_spent(stored, batch), is_unbatched=True)
     stored = _with_spent(stored, [other for other in batch if other.step is not step])  # it ends with this step
+    if _follows_swap(stored):
+        return _after_failed_save(stored, job, failure, now_s)
     if cause is Cause.NO_VOLUME and step is TransferStep.SAVE and stored.transfer.kind is TransferKind.RESTORE:
         return _with_item(stored, job.volume, must_save=False)
     return _after_own_failure(stored, job, failure, now_s)
+
+
+def _after_failed_save(stored: StoredTransfer, job: StoredJob, failure: JobFailure, now_s: float) -> StoredTransfer:
+    """Repeat a job for the old data of a swap, or else go on without that volume."""
+    if swaps.is_worth_another_save(stored, failure.cause):
+        stored = _with_view(stored, lock=failure.message if failure.cause is Cause.LOCKED else "")
+        return replace(stored, retry_s=now_s + RETRY_S, attempt=stored.attempt + 1)
+    warning = f"{stored.transfer.message}: volume {job.volume}: {failure.message}"
+    stored = _with_warning(_with_item(stored, job.volume, is_done=True), warning)
+    return stored if batches.pending_items(stored) else _next_step(stored, now_s)
 
 
 def _after_own_failure(stored: StoredTransfer, job: StoredJob, failure: JobFailure, now_s: float) -> StoredTransfer:
@@ -885,5 +970,5 @@ def _should_retry(stored: StoredTransfer, job: StoredJob, cause: Cause, now_s: f
     if job.step is TransferStep.UNDO and (step_age_s < STALL_S or stored.jobs):
         return True
     is_in_outage = stored.is_halted and bool(stored.transfer.services)
-    is_worth_waiting = not is_in_outage and not _is_optional(job.step, stored.transfer.kind)
+    is_worth_waiting = not is_in_outage and not _is_optional(stored)
     return cause is Cause.LOCKED and is_worth_waiting and step_age_s < LOCKED_S

@@ -310,13 +310,14 @@ def may_prepare_beside_loads(stored: StoredStackTransfer, free: Mapping[str, int
 
     After hours of loading, such a draft would be stale, and the stop would have to upload and read all changes. A dump
     that is loaded in place counts too, since the stop waits for its fetch. The checks may borrow half of the `free`
-    bytes of a node, so the loads must fit into the other half.
+    bytes of a node, so the loads must fit into the other half. A swap takes no draft, and has its room.
     """
     has_scratch = any(item.scratch for item in stored.items_by_volume.values())
     is_short = sum(part.size_bytes or 0 for part in stored.transfer.parts if part.service) <= SHORT_LOAD_BYTES
     needs = room_bytes(stored, scratch_bytes(stored))
     has_room = all(2 * needed <= free.get(node_id, 0) for node_id, needed in needs.items())
-    return has_scratch and is_short and has_room and not stored.is_rebuild
+    is_swap = any(item.aside for item in stored.items_by_volume.values())
+    return has_scratch and (is_swap or (is_short and has_room)) and not stored.is_rebuild
 
 
 def _recipe_refusals(name: str, parts: Sequence[Part], stack: CoveredStack) -> Iterator[str]:

@@ -12,7 +12,7 @@ first, because an older one counts again if the later restores are undone.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.model.engine import Task
 from skep.model.images import same_image
@@ -115,6 +115,18 @@ def after_restore(
         replaced=tuple(map(_replaced_by, worked_on or restore.items)),
     )
     return [mark, *marks][:KEPT]
+
+
+def with_saved_data(marks: Sequence[JobMark], restores: Iterable[StoredTransfer]) -> Sequence[JobMark]:
+    """Add to the marks the snapshots that their restores have taken since. A swap saves the old data afterwards."""
+    saved = {(restore.transfer.id, item.volume): item.saved for restore in restores for item in restore.items}
+
+    def completed(mark: JobMark, data: ReplacedData) -> ReplacedData:
+        return (
+            data if data.saved or data.home_id else replace(data, saved=saved.get((mark.transfer_id, data.volume), ""))
+        )
+
+    return [replace(mark, replaced=tuple(completed(mark, data) for data in mark.replaced)) for mark in marks]
 
 
 def _replaced_by(item: TransferItem) -> ReplacedData:
