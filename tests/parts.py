@@ -56,7 +56,8 @@ PARTS = (
     Part(
         "data",
         "Pins, backups, restores and moves",
-        "planner/backups contract/test_restic*.py contract/test_freezer.py contract/test_container_files.py",
+        "planner/backups contract/test_restic*.py contract/test_freezer.py contract/test_swapper.py "
+        "contract/test_container_files.py",
     ),
     Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts planner/logs notify"),

@@ -1993,7 +1993,7 @@ class TransferPlanView(TypedDict):
 
 TransferState: TypeAlias = Literal["running", "succeeded", "failed", "cancelled", "missed", "skipped"]
 
-TransferStep: TypeAlias = Literal["queued", "init", "constrain", "lock", "read", "first-save", "first-read-back", "measure", "save", "read-back", "keep", "first-backup", "first-restore", "watch", "draft", "freeze", "staged-backup", "compare", "wait", "stop", "backup", "mark", "restore", "load", "undo", "pin", "start", "confirm", "tidy", "done"]
+TransferStep: TypeAlias = Literal["queued", "init", "constrain", "lock", "read", "stage", "first-save", "first-read-back", "measure", "save", "read-back", "keep", "first-backup", "first-restore", "watch", "draft", "freeze", "staged-backup", "compare", "wait", "stop", "backup", "mark", "restore", "load", "undo", "swap", "swap-back", "pin", "start", "confirm", "tidy", "done"]
 
 class UnmanagedStackView(TypedDict):
     """A stack that runs on a Swarm and that skep does not manage. `services` counts its services.

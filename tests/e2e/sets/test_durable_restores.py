@@ -51,7 +51,7 @@ def own_disk(host: SshHost) -> Iterator[LoopDisk]:
         yield disk
 
 
-def install(laptop: Laptop, repository_url: str) -> None:
+def install(laptop: Laptop, repository_url: str, stack: str = STACK) -> None:
     engine = laptop.network.engine
     laptop.network.hub.publish(restic.build_restic(engine, HELPER_IMAGE))
     laptop.network.hub.publish(postgres.build_like_official(engine, "postgres:17", 17))
@@ -59,7 +59,7 @@ def install(laptop: Laptop, repository_url: str) -> None:
     laptop.init()
     laptop.skep("secret", "set", "password", text=restic.PASSWORD)
     laptop.write("skep.toml", SETTINGS.format(repository_url))
-    laptop.write("stacks/shop/compose.yaml", STACK)
+    laptop.write("stacks/shop/compose.yaml", stack)
     laptop.install()
 
 

@@ -32,7 +32,10 @@ ON_REPOSITORY = EXCLUSIVE | {TransferStep.LOCK}
 """The steps whose jobs mount no volume of the transfer. Any node can run them."""
 READ_BACKS = {TransferStep.FIRST_READ_BACK: TransferStep.FIRST_SAVE, TransferStep.READ_BACK: TransferStep.SAVE}
 """The steps that read a snapshot back, each with the step that has taken it."""
-_WITHOUT_VOLUME: Mapping[TransferStep, restic.Action] = {TransferStep.INIT: restic.Init(), TransferStep.LOCK: restic.Lock()}
+_WITHOUT_VOLUME: Mapping[TransferStep, restic.Action] = {
+    TransferStep.INIT: restic.Init(),
+    TransferStep.LOCK: restic.Lock(),
+}
 
 
 def owner_of(stored: StoredTransfer) -> str:

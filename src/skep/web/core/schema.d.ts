@@ -1874,7 +1874,7 @@ export interface TransferPlanView {
 
 export type TransferState = "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
 
-export type TransferStep = "queued" | "init" | "constrain" | "lock" | "read" | "first-save" | "first-read-back" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "watch" | "draft" | "freeze" | "staged-backup" | "compare" | "wait" | "stop" | "backup" | "mark" | "restore" | "load" | "undo" | "pin" | "start" | "confirm" | "tidy" | "done";
+export type TransferStep = "queued" | "init" | "constrain" | "lock" | "read" | "stage" | "first-save" | "first-read-back" | "measure" | "save" | "read-back" | "keep" | "first-backup" | "first-restore" | "watch" | "draft" | "freeze" | "staged-backup" | "compare" | "wait" | "stop" | "backup" | "mark" | "restore" | "load" | "undo" | "swap" | "swap-back" | "pin" | "start" | "confirm" | "tidy" | "done";
 
 export interface UnmanagedStackView {
   name: string;
