@@ -16,6 +16,8 @@ class Chore(StrEnum):
     """A retention that forgets only frequent backups."""
     PRUNE = "prune"
     CHECK = "check"
+    KEY = "key"
+    """A look at the repository's job key. It has no setbacks."""
 
 
 @dataclass(frozen=True, slots=True)

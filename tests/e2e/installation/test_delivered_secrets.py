@@ -1,6 +1,7 @@
 """A server with a folder's settings, on a Swarm of one node: real restic and a private registry get its secrets."""
 
 import json
+import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -12,10 +13,12 @@ from skep.cli.client import Client
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.installation.server_settings import read_settings
 from skep.model.restic import HELPER_IMAGE
+from skep.planner.backups.job_keys import USER
 from tests.e2e.data.test_backup_guide import FOUND
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.releases.test_logins import SERVER, registry_with
 from tests.e2e.stacks.test_stacks import WAIT
+from tests.e2e.waiting import eventually
 from tests.engines import registry, restic
 from tests.engines.host import NAME_SERVER, host_engine
 from tests.installation.folders import make_folder
@@ -110,4 +113,69 @@ def test_new_secrets_take_effect_only_after_they_have_opened_it(site: Site, tmp_
     assert sorted(name.rpartition("-")[0] or name for name in names) == ["backup", "skep-offsite", "skep-offsite"]
     assert docker("service", "ls", "--format={{.Name}}") == "shop_db"
     assert site.skep.read("status")["problems"] == []
+    assert "Zq7X" not in site.skep.log.read_text() + site.skep.run("events")
+
+
+def job_keys(repository: Path) -> dict[str, float]:
+    """By ID, the cost of each job key, as a share of that of the cheapest other key."""
+    keys = {file.name: json.loads(file.read_text()) for file in repository.glob("keys/" + "[0-9a-f]" * 64)}
+    costs = {id: key["N"] * key["r"] * key["p"] for id, key in keys.items()}
+    own = {id for id, key in keys.items() if key["username"] == USER}
+    return {id: costs[id] / min(costs[other] for other in costs.keys() - own) for id in own}
+
+
+def opens(repository: Path, password: str) -> bool:
+    """Whether plain restic finds the volume's backup with this password, by any of the keys."""
+    try:
+        return "/volumes/shop_data" in restic.read(repository, "snapshots", "--no-lock", password=password)
+    except subprocess.CalledProcessError as error:
+        assert error.returncode == 12
+        return False
+
+
+def test_the_old_password_opens_nothing_after_a_change(site: Site, tmp_path: Path) -> None:
+    repository, file = site.storage.folder / "old", tmp_path / "password"
+    site.serve(f"{site.storage.url}/old")
+    assert site.deliver(restic.PASSWORD) == (1, "")
+    stack = {"services": {"db": DB}, "volumes": {"data": {"x-skep": {"backup": {"to": "offsite"}}}}}
+    site.skep.run("stack", "deploy", "-c", "-", "shop", *WAIT, text=json.dumps(stack))
+    former: set[str] = set()
+
+    def await_new_key() -> str:
+        """Wait until the repository's only job key is a new one, and the jobs have it."""
+        eventually(lambda: site.skep.log.read_text().count("added a job key"), len(former) + 1)
+        [(id, cost)] = job_keys(repository).items()
+        assert (id in former, cost < 1) == (False, True)
+        former.add(id)
+        return id
+
+    site.back_up()
+    await_new_key()
+    [users_key] = (key for key in repository.glob("keys/*") if key.name not in former)
+    users_key.rename(tmp_path / "aside")
+    assert site.back_up() == [2, 0], "only the job key can have let it in"
+    (tmp_path / "aside").rename(users_key)
+
+    # The manual's way
+    file.write_text(SECOND)
+    restic.read(repository, "key", "add", f"--new-password-file={file}")
+    assert site.deliver(SECOND) == (1, "")
+    await_new_key()
+    restic.read(repository, "key", "remove", users_key.name, password=SECOND)
+    assert (opens(repository, restic.PASSWORD), opens(repository, SECOND)) == (False, True)
+
+    # restic's way, which replaces only the key that the old password opens
+    file.write_text(THIRD)
+    restic.read(repository, "key", "passwd", f"--new-password-file={file}", password=SECOND)
+    assert (opens(repository, SECOND), opens(repository, THIRD)) == (False, True)
+    assert site.deliver(THIRD) == (1, "")
+
+    restic.read(repository, "key", "remove", await_new_key(), password=THIRD)
+    assert site.back_up() == [3, 0], "the jobs fall back to the user's password"
+
+    repository.rename(tmp_path / "lost")
+    assert site.back_up() == [1, 0]
+    await_new_key()
+    assert opens(repository, THIRD), "a new repository gets the user's password"
+    eventually(lambda: site.skep.engine.docker("secret", "ls", "--format={{.Name}}").count("-key-"), 1)
     assert "Zq7X" not in site.skep.log.read_text() + site.skep.run("events")

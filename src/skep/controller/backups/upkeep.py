@@ -1,4 +1,4 @@
-"""Runs the retention, pruning and checks of each repository. `planner/backups/upkeep.py` decides.
+"""Runs the retention, pruning, checks and the job key of each repository. `planner/backups/upkeep.py` decides.
 
 Each of these jobs can be repeated, so only its outcome is stored.
 """
@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from skep.controller.backups.job_keys import JobKeys
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.retention import Retentions
@@ -49,6 +50,7 @@ class Upkeep:
         records: TransferRecords,
         build_records: Documents[BuildBackupRecord],
         retentions: Retentions,
+        keys: JobKeys,
         jobs: ResticJobs,
         event_log: EventLog,
         supervisor: Supervisor,
@@ -59,6 +61,7 @@ class Upkeep:
         self._build_records = build_records
         self._retentions = retentions
         self._stacks = retentions.stacks
+        self._keys = keys
         self._jobs = jobs
         self._event_log = event_log
         self._supervisor = supervisor
@@ -83,6 +86,7 @@ class Upkeep:
             self._stacks.listeners.append(alarm.ring)
             self._build_records.listeners.append(alarm.ring)
             self._documents.listeners.append(alarm.ring)
+            self._keys.access.listeners.append(alarm.ring)
             self._jobs.pause.listeners.append(alarm.ring)
             self._supervisor.repeat("retention and checks", partial(self._step, name), alarm, name)
 
@@ -145,7 +149,11 @@ class Upkeep:
         if is_deploying and (left_s := self._left_s(self._deferred_s, name, DEPLOY_MAX_S)) > 0:
             return now_s + left_s
         self._working.add(name)
-        await self._do(repository, record, task)
+        if task.chore is Chore.KEY:
+            order = upkeep.orders(repository, record, task)[0][0]
+            await self._keys.renew(repository, upkeep.known_id(repository, record, task), order)
+        else:
+            await self._do(repository, record, task)
         return now_s
 
     def _uses(self, covered: Sequence[Covered]) -> list[RepositoryUse]:

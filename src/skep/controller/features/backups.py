@@ -6,6 +6,7 @@ from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.copy_watch import CopyWatch
 from skep.controller.backups.driver import TransferDriver
+from skep.controller.backups.job_keys import JobKeys
 from skep.controller.backups.node_freezes import NodeFreezes
 from skep.controller.backups.node_logins import NodeLogins
 from skep.controller.backups.node_swaps import NodeSwaps
@@ -114,8 +115,19 @@ class BackupFeature(Feature):
         retentions = Retentions(
             core.catalog, policies, core.stack_records, records, self.jobs, events, core.clock, core.world.rng
         )
+        keys = JobKeys(core.repositories.access, core.jobs, self.jobs, events, core.clock)
+        self.jobs.listeners.append(keys.note)
         return Upkeep(
-            self._repositories, policies, records, builds, retentions, self.jobs, events, core.supervisor, core.clock
+            self._repositories,
+            policies,
+            records,
+            builds,
+            retentions,
+            keys,
+            self.jobs,
+            events,
+            core.supervisor,
+            core.clock,
         )
 
     def _gap_finder(self, core: Core) -> GapFinder:

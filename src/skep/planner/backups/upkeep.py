@@ -1,7 +1,7 @@
-"""Decides when a repository gets its upkeep, which has three *chores*. All times are wall times.
+"""Decides when a repository gets its upkeep, which has several *chores*. All times are wall times.
 
 Retention forgets the backups that a policy's `keep` no longer covers. A prune then deletes their data, and a check
-verifies the repository. The first two cannot be undone, so they are careful:
+verifies the repository. `job_keys.py` has the last chore. The first two cannot be undone, so they are careful:
 
 - Nothing is deleted from a damaged repository.
 - Retention runs only after a good backup, so a new `keep` leaves time to correct it.
@@ -16,14 +16,27 @@ from dataclasses import dataclass, replace
 
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.backup_sets import BackupSet
-from skep.model.restic import Cause, Check, JobFailure, ListSets, ListSnapshots, Order, Outcome, Prune, Repository
+from skep.model.restic import (
+    Cause,
+    Check,
+    JobFailure,
+    ListKeys,
+    ListSets,
+    ListSnapshots,
+    Order,
+    Outcome,
+    Prune,
+    Repository,
+)
 from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfers
 from skep.model.spec import Key, Kind
 from skep.model.timetable import next_due_s
 from skep.model.transfers import StoredTransfers, Transfer, TransferKind
 from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
+from skep.planner.backups import job_keys
 from skep.planner.backups.clocks import is_future
 from skep.planner.backups.members import CoveredStack
+from skep.planner.backups.repository_health import address_of
 from skep.planner.schedules import CORRECTION_S
 
 DAY_S = 86_400.0
@@ -135,6 +148,14 @@ def _tasks(
     if repository.check:
         due_s = next_due_s(repository.check, "", _past(record.checked_s, now_s))
         yield UpkeepTask(Chore.CHECK, all_uses, due_s or math.inf)
+    key_task = UpkeepTask(Chore.KEY, all_uses, now_s)
+    if (key_due_s := job_keys.due_s(repository, known_id(repository, record, key_task), now_s)) is not None:
+        yield replace(key_task, due_s=key_due_s)
+
+
+def known_id(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> str:
+    """restic's ID of the repository that a task reaches from a Swarm, or "" if no job has told it."""
+    return record.ids.get(address_of(repository, task.uses[0].covered.cluster, "", is_plain=False), "")
 
 
 def _owes_retention(record: UpkeepRecord, use: RepositoryUse) -> bool:
@@ -194,7 +215,7 @@ def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> li
         # The same job gets the same name, so that a new leader finds it.
         facts = (record.name, record.checked_s, record.jobs, node, action)
         name = f"skep-upkeep-{task.chore}-{hashlib.sha256(repr(facts).encode()).hexdigest()[:12]}"
-        return Order(name, cluster, node, repository.name, action, f"upkeep-{repository.name}")
+        return Order(name, cluster, node, repository.name, action, f"upkeep-{repository.name}", tests_password=True)
 
     # The node of a last backup is known to reach the repository.
     places = list(dict.fromkeys((use.covered.cluster, node_of(use.good)) for use in task.uses))
@@ -205,14 +226,14 @@ def orders(repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> li
     return [[order_on(*places[0]), order_on(covered.cluster, "")]]
 
 
-def _action(repository: Repository, task: UpkeepTask) -> ListSnapshots | ListSets | Prune | Check:
+def _action(repository: Repository, task: UpkeepTask) -> ListSnapshots | ListSets | ListKeys | Prune | Check:
     """The action of a task's job. A retention begins with a listing, from which skep chooses what to forget."""
     covered = task.uses[0].covered
     if task.subject:
         return ListSets(covered.name) if isinstance(covered, CoveredStack) else ListSnapshots(covered.volume)
     if task.chore is Chore.CHECK:
         return Check(100 if task.reads_all else repository.check_percent)
-    return Prune()
+    return ListKeys() if task.chore is Chore.KEY else Prune()
 
 
 def suits_another_node(outcome: Outcome) -> bool:
