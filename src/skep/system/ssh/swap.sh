@@ -179,4 +179,4 @@ case $action in
     [ -z "$held" ] || finish pending "volume $held is in use"
     ;;
 esac
-finish "done$kept"
+echo "done$kept"
