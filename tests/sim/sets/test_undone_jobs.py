@@ -290,9 +290,9 @@ async def test_only_a_release_reruns_and_only_an_awaited_job(app: Application) -
     app.web["depends_on"] = waits
     app.policy["before_release"] = True
     assert (await app.send()).backs_up
-    while not app.sealed()[1:]:
+    while not any(backup.is_sealing for backup in app.core.sets.records.of("shop").transfers):
         assert not any(task.live for task in app.swarm.services.named(JOB).tasks)
-        await app.sim.clock.sleep(1)
+        await app.sim.clock.sleep(0.2)
     await app.sim.clock.sleep(30)
     assert len(tasks(app) - earlier) == 1
     [recorded] = [tag for tag in app.restic.repository.tagged(SEAL_TAG)[-1].tags if f"service={JOB}" in tag]
