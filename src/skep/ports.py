@@ -531,6 +531,14 @@ class HostControl(Protocol):
         """
 
 
+@runtime_checkable
+class ReadsHosts(Protocol):
+    """A `HostControl` that can also run a short script."""
+
+    async def read(self, endpoint: str, script: str, arguments: Sequence[str]) -> str:
+        """The whole output of a script that changes nothing. Raises RejectedError if it fails."""
+
+
 class Freezer(Protocol):
     """The freezes of backups on the host of an `ssh://` endpoint. RejectedError if the login cannot become root."""
 

@@ -166,6 +166,7 @@ class InfoAnswer(Struct, rename="pascal"):
     os_type: str = field(name="OSType", default="linux")
     cpus: int = field(name="NCPU", default=0)
     mem_total: int = 0
+    docker_root_dir: str = ""
 
 
 def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
@@ -181,6 +182,7 @@ def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
         name=answer.name,
         version=answer.server_version,
         api_version=api_version,
+        data_folder=answer.docker_root_dir,
         operating_system=answer.operating_system,
         swarm_state=swarm.local_node_state or "inactive",
         node_id=swarm.node_id,

@@ -39,6 +39,7 @@ class EngineInfo:
     classic: the engine is a classic Swarm manager. `nodes` then lists its engines as (name, reachable).
     managers: the last known number of managers in its Swarm.
     autolock: it is a manager that needs the Swarm's unlock key after each start.
+    data_folder: the folder of its containers and volumes on its host.
     """
 
     id: str
@@ -62,6 +63,7 @@ class EngineInfo:
     managers: int = 0
     capacity: Compute = NO_COMPUTE
     autolock: bool = False
+    data_folder: str = ""
 
     @property
     def lacks_leader(self) -> bool:

@@ -3,6 +3,7 @@
 import json
 import os
 import shlex
+import shutil
 import sqlite3
 import subprocess
 import time
@@ -16,7 +17,7 @@ from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile, Uplo
 from skep.model.engine import Container
 from skep.model.logs import LogLine
 from skep.model.unsaved import ListedFile
-from skep.planner.doctor.mounts import MOUNTS_SCRIPT, container_files
+from skep.planner.doctor.mounts import HOST_SCRIPT, MOUNTS_SCRIPT, container_files
 from skep.planner.doctor.requests import FIND_DATA
 from skep.planner.unsaved import engine_search
 
@@ -38,8 +39,16 @@ def container(data: Path, path: str = "/data", age_s: float = 0.0, **more: objec
 
 
 def read(data: Path) -> dict[str, ContainerFiles]:
-    script = MOUNTS_SCRIPT.replace(FIND_DATA, "data=.").replace("/proc/self/mountinfo", "mountinfo")
-    command = ["busybox", "sh", "-c", script.replace("layer=/host", "layer="), "doctor", "elsewhere", "c1"]
+    """Search as a container does with busybox. The host's own tools must find the same."""
+    script = MOUNTS_SCRIPT.replace(FIND_DATA, "data=.\n").replace("host=/host", "host=")
+    found = _run(data, ["busybox", "sh"], script)
+    assert _run(data, ["sh"], HOST_SCRIPT, ".") == found
+    return found
+
+
+def _run(data: Path, shell: list[str], script: str, *arguments: str) -> dict[str, ContainerFiles]:
+    script = script.replace("/proc/self/mountinfo", "mountinfo")
+    command = [*shell, "-c", script, "doctor", *arguments, "elsewhere", "c1"]
     printed = subprocess.run(command, cwd=data, capture_output=True, text=True, check=True).stdout
     log = [LogLine(0, False, text) for text in printed.splitlines()]
     assert "hunter2" not in printed and container_files(log[:-1]) is None
@@ -97,8 +106,16 @@ def layer(data: Path, command: str, store: str = "overlay2") -> None:
         (data / "mountinfo").write_text(f"1 2 0:3 / {point} rw - overlay overlay rw,upperdir={upper},workdir=/w\n")
     (written / "app").mkdir(parents=True)
     (whole / "app").mkdir(parents=True)
+    (whole / ".dockerenv").touch()
     merge = f"cp -a . {shlex.quote(str(whole))}; touch -d 2020-01-01 {shlex.quote(str(whole))}/app/main.py"
     subprocess.run(["sh", "-ec", f"{command}; {merge}"], cwd=written, env={"DB": data / "sample"}, check=True)
+
+
+def test_the_host_gives_no_result_for_a_tree_that_is_not_mounted_there(tmp_path: Path) -> None:
+    container(tmp_path)
+    layer(tmp_path, "cp $DB app/db.sqlite3")
+    shutil.rmtree(tmp_path / "overlay2/m1/merged")
+    assert _run(tmp_path, ["sh"], HOST_SCRIPT, ".") == {}
 
 
 BESIDE_CODE = DatabaseFile("/app/db.sqlite3")

@@ -172,7 +172,7 @@ class Core(Feature):
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock, options.encrypts)
         engine_of = self.node_engines.if_known
-        files = FileSearch(self.node_facts, engine_of)
+        files = FileSearch(self.node_facts, engine_of, self.node_engines.login_of, world.host_control)
         early = EarlySearches(files, self.supervisor, clock)
         self.finds = Finds(self.unsaved, files, early, self.jobs, self.pins, catalog)
         self.unsaved_guard = UnsavedGuard(self.finds, FillSources(self.jobs, engine_of), clock)

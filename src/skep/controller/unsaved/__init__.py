@@ -2,7 +2,7 @@
 
 Read `finds.py` first: all commands ask there what the running containers have.
 
-- `search.py` has the three ways to search a node's containers.
+- `search.py` has the four ways to search a node's containers.
 - `guard.py` judges a command that ends containers, and stores what follows from it.
 - `watch.py` searches in the background, and reports the problems.
 - `keeper.py` keeps the containers that end with data.

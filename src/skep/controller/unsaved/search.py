@@ -1,8 +1,9 @@
 """Searches running containers for data, in the first way that works on their node.
 
-1. The node's engine runs the search script in a plain container.
-2. If it lacks the script's image or refuses, it lists the containers' changes and files.
-3. If skep cannot reach that engine, a Swarm job runs the script.
+1. The node's host runs the search script, if skep can log in as root. That saves the start of a container.
+2. The node's engine runs the script in a plain container.
+3. If it lacks the script's image or refuses, it lists the containers' changes and files.
+4. If skep cannot reach that engine, a Swarm job runs the script.
 """
 
 import asyncio
@@ -17,14 +18,14 @@ from skep.controller.node_facts.facts import NodeFacts
 from skep.model.databases import is_within
 from skep.model.doctor import ContainerFiles, NoReport, Obstacle
 from skep.model.engine import Node
-from skep.model.errors import ConflictError, NotFoundError, SkepError, StaleTermError
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, StaleTermError
 from skep.model.logs import LogLine, LogOptions
 from skep.model.unsaved import ListedFile
-from skep.planner.doctor.mounts import container_files, mounts_container, mounts_job
+from skep.planner.doctor.mounts import HOST_SCRIPT, container_files, mounts_container, mounts_job
 from skep.planner.unsaved import engine_search
 from skep.planner.unsaved.reports import Unseen
 from skep.planner.volumes.live_containers import LiveContainer
-from skep.ports import Engine, StreamsLogs, can
+from skep.ports import Engine, HostControl, ReadsHosts, StreamsLogs, can
 
 EngineOf = Callable[[str, Node], Awaitable[Engine | None]]
 """Returns a node's own engine in a cluster, or None if skep knows no way to it."""
@@ -76,9 +77,22 @@ class Search:
 
 
 class FileSearch:
-    """Searches containers. A node runs one script at a time."""
+    """Searches containers. A node runs one search container at a time.
 
-    def __init__(self, facts: NodeFacts, engine_of: EngineOf) -> None:
+    `login_of` returns the `ssh://` endpoint of a cluster's node, or raises a SkepError.
+    """
+
+    def __init__(
+        self,
+        facts: NodeFacts,
+        engine_of: EngineOf,
+        login_of: Callable[[str, Node], Awaitable[str]],
+        hosts: HostControl | None,
+    ) -> None:
+        self._login_of = login_of
+        self._hosts = hosts
+        self._refusing: set[str] = set()
+        """The IDs of the nodes whose hosts have refused. Another try would only fill the log of their `sudo`."""
         self._facts = facts
         self._engine_of = engine_of
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
@@ -100,12 +114,26 @@ class FileSearch:
             if (engine := await self._engine_of(search.cluster, node)) is None:
                 search.unreachable.add(node.id)
                 return
-            with search.trying(node):
-                search.files |= await self._by_script(search, node, engine)
+            for way in (self._on_host, self._in_container):
+                with search.trying(node):
+                    search.files |= await way(search, node, engine) if search.left(node) else {}
             for container in search.left(node):
                 search.files[container.id] = await _by_listings(engine, container.id)
 
-    async def _by_script(self, search: Search, node: Node, engine: Engine) -> dict[str, ContainerFiles]:
+    async def _on_host(self, search: Search, node: Node, engine: Engine) -> dict[str, ContainerFiles]:
+        hosts = self._hosts
+        if node.id in self._refusing or not can(hosts, ReadsHosts):
+            return {}
+        endpoint, info = await asyncio.gather(self._login_of(search.cluster, node), engine.info())
+        ids = [container.id for container in search.left(node)]
+        try:
+            output = await hosts.read(endpoint, HOST_SCRIPT, [info.data_folder, *ids])
+        except RejectedError:
+            self._refusing.add(node.id)
+            return {}
+        return container_files([LogLine(0, stderr=False, text=text) for text in output.split("\n")]) or {}
+
+    async def _in_container(self, search: Search, node: Node, engine: Engine) -> dict[str, ContainerFiles]:
         image = await self._facts.image_of(search.cluster)
         logs = engine if can(engine, StreamsLogs) else None
         if logs is None or await engine.image(image) is None:

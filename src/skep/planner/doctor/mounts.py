@@ -114,7 +114,7 @@ find_layer() {
     mount=$(awk -v end="/$id\$" '$5 ~ end && /upperdir=/ { print; exit }' /proc/self/mountinfo)
     whole=$(printf %b "$(printf '%s\n' "$mount" | cut -d ' ' -f 5)")
     layer=${mount#*upperdir=}
-    layer=/host$(printf %b "${layer%%,*}")
+    layer=$host$(printf %b "${layer%%,*}")
     [ -d "$layer" ] || layer=$whole
     [ -d "$whole" ]
 }
@@ -122,12 +122,11 @@ find_layer() {
 """Sets `layer` to the files that the container has written, and `whole` to its entire tree.
 
 The classic image store names the folders. With containerd's, only the list of mounts does, and a link on the host
-may lead out of /host. Searching the entire tree gives the same result, but takes longer. The Engine's own list of
+may lead out of `$host`. Searching the entire tree gives the same result, but takes longer. The Engine's own list of
 changes would take seconds, and stall health checks.
 """
 
-MOUNTS_SCRIPT = rf"""
-{FIND_DATA}
+_SEARCH = rf"""
 is_written() {{
     find "$1" -type f ! -name '.*_history' -newer "$2" | grep -q . && return
     find "$1" -type f ! -name '.*_history' -exec stat -c '%Y %Z' {{}} + | awk -v start="$(stat -c %Y "$2")" '
@@ -158,6 +157,7 @@ before=$(mktemp) started=$(mktemp)
         find_uploads "$name" "$files" "$files" "${{path%?}}"
     done
     find_layer || continue
+    is_mounted || continue
     find_databases layer "$layer" "$whole"
     find_uploads layer "$layer" "$whole" ''
     echo "layer $id"
@@ -169,6 +169,22 @@ echo end
 
 The arguments are IDs of containers. Docker writes `hostname` just before a container starts, and the files that it
 has copied from the image keep their times. `config.v2.json` also has the variables, which must not reach the log.
+"""
+
+MOUNTS_SCRIPT = f"""{FIND_DATA}host=/host
+is_mounted() {{ true; }}
+{_SEARCH}"""
+"""The search in a container that has the host's files below /host."""
+
+HOST_SCRIPT = f"""
+export LC_ALL=C
+data=$1 host=
+shift
+is_mounted() {{ [ -e "$whole/.dockerenv" ]; }}
+{_SEARCH}"""
+"""The search on the host itself. Its first argument is Docker's data directory.
+
+An Engine with a mount namespace of its own hides the trees of its containers, so those get no result.
 """
 
 _DATABASE = re.compile(r"database (\w+) (-|\d+) (.+)")

@@ -8,7 +8,7 @@ import asyncio
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 
 from skep.model.disks import DiskUse
@@ -19,7 +19,7 @@ from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
 from skep.specs.endpoints import ssh_target
 from skep.system.nftables import LIST_TABLE, read_table
-from skep.system.ssh.connections import Ssh
+from skep.system.ssh.connections import CUT, Ssh
 from skep.system.ssh.image_disk import MEASURE, read_disk
 
 COMMANDS = "/var/lib/skep-host/commands"
@@ -258,6 +258,13 @@ class SshHostControl:
     async def image_disk(self, endpoint: str) -> DiskUse:
         engine = shlex.quote(f"unix://{ssh_target(endpoint).path or '/var/run/docker.sock'}")
         return read_disk(await self._run(endpoint, "measure the disk", f"export DOCKER_HOST={engine}{MEASURE}"))
+
+    async def read(self, endpoint: str, script: str, arguments: Sequence[str]) -> str:
+        command = shlex.join(("timeout", f"{CALL_S:g}", "sh", "-c", script, "sh", *arguments))
+        output = await run_as_root(self._ssh, endpoint, "read files", f"{command} </dev/null")
+        if output.startswith(CUT.decode()):
+            raise UnavailableError(f"a script on {ssh_target(endpoint).host} has printed too much")
+        return output
 
     async def try_ports(self, endpoint: str, address: str, ports: Collection[int]) -> Mapping[int, PortReply]:
         replies = dict.fromkeys(ports, PortReply.NONE)

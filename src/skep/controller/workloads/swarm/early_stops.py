@@ -1,6 +1,6 @@
 """Sends a container its stop signal ahead of Swarm, and sees its end before Swarm reports it.
 
-A node that is told to stop a task withdraws its address, sleeps for 2 s, and only then sends the signal. It sends that
+A node that is told to stop a task waits for 1 s, withdraws its address, sleeps for 2 s, and only then sends the signal,
 even if the container is shutting down already. So only the programs of `model/stop_signals.py` are signalled early.
 
 Swarm has the stop by then, so it restarts nothing. It also keeps the grace period: skep never kills.
@@ -19,8 +19,8 @@ from skep.model.stop_signals import tolerates_second_signal
 from skep.ports import NEVER_KILL, Engine, ListsProcesses, can
 from skep.system.logs import log
 
-PAUSE_S = 2.0
-"""The sleep of Swarm's nodes, `defaultGossipConvergeDelay` in Docker's source. After it, skep is no longer ahead."""
+PAUSE_S = 3.0
+"""Swarm's pause: the agent's `ErrTaskRetry`, and `defaultGossipConvergeDelay`. After it, skep is no longer ahead."""
 
 IsDue = Callable[[Task], Awaitable[bool]]
 """Waits until a task may get its signal. False leaves the task to Swarm."""
