@@ -2,6 +2,9 @@
 
 Each POST becomes one row, so a request that arrives twice has two. The program starts slowly, and ends on SIGTERM once
 its open requests are answered. While the file `gate` is in its volume, it does not go on to listen.
+
+A second SIGTERM does not disturb it. It takes the name of a server for which skep knows that, so it is signalled early.
+It listens until its end, so a signal that comes while a proxy can still reach it fails requests.
 """
 
 import hashlib
@@ -102,6 +105,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def main() -> None:
+    Path("/proc/self/comm").write_text("gunicorn")
     release = os.environ["RELEASE"]
     while (DATA / "gate").exists():
         (DATA / "at-gate").touch()
