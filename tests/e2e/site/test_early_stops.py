@@ -137,7 +137,7 @@ def test_an_early_signal_cuts_no_job_short(laptop: Laptop) -> None:
         assert album.check_jobs(lambda: laptop.skep(*restore), requests_after="hasty") == {"web", "db", "redis"}
         assert project.state()["photos"] == {"cat": "A cat"}
 
-        laptop.skep("env", "import", STACK, "-", text="SITE_URL=https://other.example.test\n")
+        laptop.skep("env", "import", STACK, "-", text="SECRET_KEY=another\n")
         assert album.check_jobs(lambda: laptop.skep("deploy", STACK, "--yes", "--no-build")) == {"web"}
 
         assert not re.search("Ended|CrashLooping", laptop.skep("events"))
