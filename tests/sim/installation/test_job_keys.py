@@ -1,7 +1,10 @@
 """A repository gets a second key for its jobs, which has a password of its own and never hides a fault."""
 
+from dataclasses import replace
+
 import pytest
 
+from skep.model.restic import JobKey
 from skep.planner.backups.job_keys import KEYS_MAX, RETRY_S, USER, VERIFY_S
 from tests.fakes.restic import REPOSITORY, SimKey
 from tests.sim.installation.served_site import DB, ServedSite, served
@@ -133,5 +136,20 @@ def test_a_repository_with_many_keys_gets_no_more():
         site.restic.repository.keys = dict(keys)
         assert [await backs_up_with_key(site), await backs_up_with_key(site)] == [False, False]
         assert site.restic.repository.keys == keys
+
+    served(body)
+
+
+def test_a_key_that_is_due_when_the_server_starts_waits_only_for_the_cluster():
+    async def body(site: ServedSite) -> None:
+        await first_key(site)
+        site.restic.repository.keys.clear()
+        for host in site.site.hosts.values():
+            host.engine.cut_until_s = site.clock.monotonic_s() + SETTLE_S
+        access = site.core.installation.repositories.repositories.access
+        await access.change(REPOSITORY.name, lambda stored: replace(stored, job_key=JobKey()))  # as after an upgrade
+        await site.restart()
+        await site.clock.sleep(3 * SETTLE_S)
+        assert await backs_up_with_key(site)
 
     served(body)

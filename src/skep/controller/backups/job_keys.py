@@ -40,6 +40,9 @@ KEY_LABEL = "skep.repository.key"
 LIMIT_S = 180.0
 """Of each job. With its share of a core, the one that adds a key takes about 20 s."""
 
+CLUSTER_WAIT_S = 10.0
+"""The pause while the cluster cannot be seen, as just after the server's start."""
+
 
 class _JobError(Exception):
     """A job has failed. Its message has no secret."""
@@ -55,18 +58,24 @@ class JobKeys:
     event_log: EventLog
     clock: Clock
 
-    async def renew(self, repository: Repository, repository_id: str, order: Order) -> None:
-        """Leave the repository with one job key of this cluster, and store that. `order` says where the jobs run."""
+    async def renew(self, repository: Repository, repository_id: str, order: Order) -> float:
+        """Leave the repository with one job key of this cluster, and store that. `order` says where the jobs run.
+
+        Returns the wall time at which the upkeep goes on.
+        """
         name = job_keys.secret_name(repository)
         found: JobKey | None = None
         try:
             secret_id = await self._ensure_secret(order, name)
             found = JobKey(name, await self._ensure_key(order, name, secret_id))
             await self._remove_other_secrets(order, secret_id)
-        except (_JobError, RejectedError, UnavailableError, NotReadyError) as error:
+        except (UnavailableError, NotReadyError):
+            return self.clock.wall_s() + CLUSTER_WAIT_S
+        except (_JobError, RejectedError) as error:
             log.warning("cannot renew a job key", repository=repository.name, error=str(error))
         now_s = self.clock.wall_s()
         await self._change(repository, lambda key: replace(found or key, repository_id=repository_id, checked_s=now_s))
+        return now_s
 
     async def note(self, repository: Repository, _order: Order, state: JobState) -> None:
         """Stop using the key if a job was not let in. The backups then fail, since no rebuild could read them."""

@@ -149,12 +149,7 @@ class Upkeep:
         if is_deploying and (left_s := self._left_s(self._deferred_s, name, DEPLOY_MAX_S)) > 0:
             return now_s + left_s
         self._working.add(name)
-        if task.chore is Chore.KEY:
-            order = upkeep.orders(repository, record, task)[0][0]
-            await self._keys.renew(repository, upkeep.known_id(repository, record, task), order)
-        else:
-            await self._do(repository, record, task)
-        return now_s
+        return await self._do(repository, record, task)
 
     def _uses(self, covered: Sequence[Covered]) -> list[RepositoryUse]:
         """The volumes and stacks whose last good backup went to the repository of their policy."""
@@ -186,9 +181,15 @@ class Upkeep:
         now_s = self._clock.monotonic_s()
         return began_s.setdefault(name, now_s) + limit_s - now_s
 
-    async def _do(self, repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> None:
-        """Run the jobs of a task, and store and announce the outcome. The first failure stands for all."""
-        outcomes = [await self._run_one(task, orders) for orders in upkeep.orders(repository, record, task)]
+    async def _do(self, repository: Repository, record: UpkeepRecord, task: UpkeepTask) -> float:
+        """Run the jobs of a task, and store and announce the outcome. Returns the time to look again.
+
+        The first failure stands for all.
+        """
+        jobs = upkeep.orders(repository, record, task)
+        if task.chore is Chore.KEY:
+            return await self._keys.renew(repository, upkeep.known_id(repository, record, task), jobs[0][0])
+        outcomes = [await self._run_one(task, orders) for orders in jobs]
         outcome = next((result for result in outcomes if isinstance(result, JobFailure)), outcomes[0])
         if isinstance(outcome, JobFailure):
             self._failed_s[record.name] = self._clock.monotonic_s()
@@ -199,6 +200,7 @@ class Upkeep:
         await self._save(record.name)
         if event := upkeep_event(task, outcome):
             await self._event_log.announce(f"{REPOSITORY}/{record.name}", *event)
+        return self._clock.wall_s()
 
     async def _save(self, name: str) -> None:
         """Store the last outcome. After a failure, the write is repeated, and not the job."""
