@@ -90,7 +90,7 @@ class StackTransferRequest:
     prefers_freeze: a backup freezes the writers of the volumes that have `while: stopped`.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it then saves only its dumps.
     without_files: why a backup saves only its dumps, if that is known beforehand. A scheduled one then fails with this.
-    gives_way, is_frequent: as in `StackTransfer`.
+    gives_way, is_frequent, awaits_deploy: as in `StackTransfer`.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     source_stack: a restore reads the sets of this other stack.
@@ -124,6 +124,7 @@ class StackTransferRequest:
     is_frequent: bool = False
     needs_files: bool = False
     prefers_freeze: bool = False
+    awaits_deploy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,6 +166,7 @@ class StackTransfer:
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
     `uploadedSeconds` is set once a release may go on beside the seal of its backup, whose parts are then all uploaded.
+    `awaitsDeploy` marks a backup that has begun during a build. `claimedBy` names the deploy that has then taken it.
     The other fields are those of a volume's transfer.
     """
 
@@ -207,6 +209,8 @@ class StackTransfer:
     cause: Cause | None = None
     unsaved: tuple[str, ...] = ()
     uploaded_s: float = 0.0
+    awaits_deploy: bool = False
+    claimed_by: str = ""
 
     @property
     def is_active(self) -> bool:

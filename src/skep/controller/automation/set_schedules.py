@@ -12,7 +12,7 @@ from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import PassOver, Rewind, Start, Step
-from skep.planner.sets.due_times import hold_of, schedule_name, schedules_of, turn_s
+from skep.planner.sets.due_times import hold_of, schedule_name, schedules_of, serves, turn_s
 from skep.ports import Clock
 from skep.store.documents import STACK_SCHEDULES_PATH
 
@@ -83,6 +83,6 @@ class SetSchedules(Schedules):
         async with self._starting[request.stack]:
             if not hold_of(self._records.of(request.stack), request.kind):
                 transfer = await self._transfers.start(request)
-                if transfer.kind is request.kind:
+                if serves(transfer, request.kind):
                     return
             self._wake(schedule_name(request.stack, request.kind))

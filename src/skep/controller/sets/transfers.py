@@ -8,11 +8,12 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from skep.controller.backups.job_work import POLL_MIN_S
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.controller.repository.stack_history import current_deploy, is_deploy_open
+from skep.controller.repository.stack_history import current_deploy, is_deploy_open, policy_of
 from skep.controller.sets.plans import Planned, StackTransferPlanner
 from skep.model import suggest
 from skep.model.backup_sets import BackupSet
@@ -37,11 +38,13 @@ from skep.planner.backups import freezes
 from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text
 from skep.planner.backups.reports import subject_of
-from skep.planner.sets import dumps_only, frequent, plans, records, selection, steps
+from skep.planner.sets import dumps_only, frequent, head_starts, plans, records, selection, steps
 from skep.planner.sets.choice import dumps_of, sets_of
+from skep.planner.sets.due_times import serves
 from skep.planner.sets.observation import StackObservation
 from skep.planner.sets.reports import event_of
 from skep.planner.sets.steps import BACKUP, DRILL
+from skep.planner.stacks.before_release import backup_request, may_back_up_ahead
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
@@ -196,6 +199,29 @@ class StackTransfers:
                 raise
             return await self._refuse_due_time(request, observed, error)
 
+    async def start_ahead(self, stack: str, who: str) -> bool:
+        """Give the next deploy's backup a head start. False if it gets none: that deploy then reports any refusal."""
+        document = await self._planner.document(stack)
+        policy = policy_of(document) if document else None
+        if not (document and policy and may_back_up_ahead(policy, document.history)):
+            return False
+        record = self.records.of(stack)
+        is_idle = not (document.paused or document.stopped or record.active)
+        if is_idle and plans.is_worth_a_head_start(record.last_good, policy.to):
+            request = backup_request(stack, document.generation + 1, who, policy, has_dumps=True)
+            with suppress(RefusedError, NotFoundError):
+                return (await self.start(replace(request, awaits_deploy=True))).is_active
+        return False
+
+    async def claim(self, head_start: StackTransfer, request: StackTransferRequest, deploy_id: str) -> bool:
+        """Make a head start the backup that a deploy requests. Returns False if it cannot be that."""
+        claimed = partial(head_starts.claimed, request=request, deploy_id=deploy_id, now_s=self._clock.wall_s())
+        stored = await self.records.change_transfer(head_start, claimed)
+        if stored is None or stored.transfer.awaits_deploy:
+            return False
+        await self._announce(stored.transfer)
+        return True
+
     async def _plan_and_add(
         self, request: StackTransferRequest, observed: StackObservation, known_set: BackupSet | None = None
     ) -> StackTransfer:
@@ -216,7 +242,7 @@ class StackTransfers:
         A backup that is refused only for its files saves its dumps before it fails.
         """
         active = self.records.of(request.stack).active_ordinary
-        if active and active.kind is not request.kind:
+        if active and not serves(active, request.kind):
             return active
         if why := self._why_skipped(request, observed, error):
             return await self._record_unstarted(request, TransferState.SKIPPED, why)

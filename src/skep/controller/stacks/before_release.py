@@ -13,17 +13,18 @@ from skep.controller.backups.policies import Policies
 from skep.controller.builds.builds import Builds
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.stack_history import current_deploy, policy_of
+from skep.controller.repository.stack_history import current_deploy, policy_of, stack_of, successful
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError, StopNeededError
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.sets import StackTransfer, StackTransferRequest
 from skep.model.state import Deploy
 from skep.model.transfers import TransferState
 from skep.planner.stacks.before_release import (
     AFTER_FAILURE,
     backup_for,
+    backup_request,
     is_outlasted,
     lets_release_go_on,
     may_back_up_early,
@@ -129,9 +130,11 @@ class ReleaseBackups:
         """
         active = self.transfers.records.of(document.key.name).active
         if active and active.release and not active.is_sealing:
-            with suppress(NotFoundError, RefusedError):  # it has just ended
-                why = f"generation {document.generation} needs no backup"
-                await self.transfers.cancel(active.stack, AUTHOR, why, active.id)
+            await self._cancel(active, f"generation {document.generation} needs no backup")
+
+    async def _cancel(self, backup: StackTransfer, why: str) -> None:
+        with suppress(NotFoundError, RefusedError):  # it has just ended
+            await self.transfers.cancel(backup.stack, AUTHOR, why, backup.id)
 
     async def _back_up(self, document: SpecDocument, failed: Deploy | None) -> Gated:
         """Start or follow the deploy's backup. Once its parts are uploaded, store the set and open the gate.
@@ -155,20 +158,9 @@ class ReleaseBackups:
     async def _start(self, document: SpecDocument, *, follows_failure: bool) -> Gated:
         """Start the backup. Raises StopNeededError if it has no dump, and may not make the stop that its files need."""
         stack = document.key.name
-        generation = document.generation
-        who = document.history[0].who
-        why = f"before generation {generation}"
-        request = StackTransferRequest(StackTransferKind.BACKUP, stack, who, why, release=generation)
-        request = replace(request, id=f"{release_id(document.history[0])}{int(self.clock.wall_s()):x}")
-        if (policy := policy_of(document)) and policy.before_release is not True:
-            if await self.requests.has_dumps(document):
-                request = replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
-            else:
-                request = replace(
-                    request, needs_files=True, never_stops=current_deploy(document).backup_stop != "allowed"
-                )
-        if follows_failure and request.must_be_quick:
-            request = replace(request, without_files=AFTER_FAILURE)
+        request = await self._request(document, follows_failure=follows_failure)
+        if await self._claim_head_start(document, request):
+            return Gated(_BACKING_UP)
         if waiting := await self._wait_for_other(stack):
             if request.must_be_quick:
                 await self.transfers.limit_wait(request, follows_failure=follows_failure)
@@ -181,6 +173,29 @@ class ReleaseBackups:
             waiting = await self._wait_for_other(stack)  # another transfer may have begun meanwhile
             return Gated(waiting) if waiting else self._held(document, str(error))
         return Gated(_SKIPPING if transfer.state is TransferState.SKIPPED else _BACKING_UP)
+
+    async def _request(self, document: SpecDocument, *, follows_failure: bool) -> StackTransferRequest:
+        revision = document.history[0]
+        policy = policy_of(document)
+        has_dumps = policy is not None and policy.before_release is not True and await self.requests.has_dumps(document)
+        may_stop = current_deploy(document).backup_stop == "allowed"
+        request = backup_request(
+            document.key.name, document.generation, revision.who, policy, has_dumps=has_dumps, may_stop=may_stop
+        )
+        request = replace(request, id=f"{release_id(revision)}{int(self.clock.wall_s()):x}")
+        return replace(request, without_files=AFTER_FAILURE) if follows_failure and request.must_be_quick else request
+
+    async def _claim_head_start(self, document: SpecDocument, request: StackTransferRequest) -> bool:
+        """Take over the backup that has begun during the deploy's build. One that does not suit it is cancelled."""
+        active = self.transfers.records.of(request.stack).active
+        if active is None or not active.awaits_deploy:
+            return False
+        policy = policy_of(document)
+        has_same_policy = any(stack_of(last.spec).contents.backup == policy for last in successful(document)[:1])
+        if has_same_policy and await self.transfers.claim(active, request, release_id(document.history[0])):
+            return True
+        await self._cancel(active, f"generation {document.generation} needs another backup")
+        return False
 
     async def _wait_for_other(self, stack: str) -> str:
         """Describe the wait for another transfer of the stack's data, if there is one."""

@@ -33,7 +33,7 @@ from skep.planner.backups import steps as volume_steps
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
-from skep.planner.sets import frequent
+from skep.planner.sets import frequent, head_starts
 from skep.planner.sets.app_outcomes import shortened
 from skep.planner.sets.dumps_only import why_given_up
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, Graph, copies_on_real_volumes, is_in_place, job_name
@@ -142,6 +142,8 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
         return started
     if not waits:  # no step runs, because `_must_wait` holds the next one back
         transfer = stored.transfer
+        if transfer.awaits_deploy:
+            return Wait("waiting for the deploy")
         return Wait(transfer.message if transfer.is_sealing else f"waiting for repository {transfer.repository}")
     return min(waits, key=lambda wait: wait.limit_s)
 
@@ -150,6 +152,8 @@ def _interrupted(stored: StoredStackTransfer, facts: StackTransferFacts) -> Stor
     """The next state of a transfer that cannot go on, whichever steps are running. None if it can go on."""
     if _is_outdated(stored, facts):
         return abandoned(stored, WENT_BACK, facts.now_s)
+    if head_starts.has_expired(stored, facts.now_s):
+        return failed(stored, head_starts.EXPIRED, TransferState.SKIPPED)
     if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     if facts.volume_transfer and _has_lost_volume_transfer(stored, facts.volume_transfer):
@@ -247,6 +251,8 @@ def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFac
 
 def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> bool:
     """Whether a step must not start yet, although its predecessors are done."""
+    if head_starts.holds(stored, step):
+        return True
     if step.kind is StackStep.COPY and is_in_place(stored, step):
         # The copy writes a real volume, which must first be marked as partial.
         return not (facts.volume_transfer and facts.volume_transfer.may_load)
@@ -297,6 +303,8 @@ def failed(stored: StoredStackTransfer, error: str, state: TransferState = Trans
 
     A backup's snapshots need no undoing, because retention forgets the parts that no seal names, in due time.
     """
+    if stored.transfer.awaits_deploy:  # a deploy that follows takes its own backup, and reports that
+        state = TransferState.SKIPPED
     graph = Graph([*map(_given_up, stored.steps)])
     abort = graph.add(StackStep.ABORT)
     graph.add(StackStep.CLEAN, [abort])
@@ -559,10 +567,14 @@ def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTr
 
 
 def are_dumps_done(stored: StoredStackTransfer) -> bool:
-    """Whether all dumps of a backup are written to their scratch volumes, or those of a restore are loaded there."""
+    """Whether all dumps of a backup are written to their scratch volumes, or those of a restore are loaded there.
+
+    The files then go on. Those of a head start also wait for its deploy.
+    """
     if stored.transfer.kind is RESTORE:
         return stored.has_begun(StackStep.VOLUMES)
-    return all(step.state == "done" for step in stored.steps if step.kind is StackStep.DUMP)
+    dumps = (step for step in stored.steps if step.kind is StackStep.DUMP)
+    return not stored.transfer.awaits_deploy and all(step.state == "done" for step in dumps)
 
 
 def is_loaded(stored: StoredStackTransfer) -> bool:

@@ -17,7 +17,7 @@ from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.durations import time_text
 from skep.model.remarks import Remark
 from skep.model.service_roles import is_one_shot
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord, StackTransferRequest
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents, StackService
 from skep.model.state import Deploy, Revision
@@ -170,12 +170,27 @@ def release_id(revision: Revision) -> str:
     return hashlib.sha256(f"{revision.generation}/{revision.when_s}".encode()).hexdigest()[:8]
 
 
+def backup_request(
+    stack: str, generation: int, who: str, policy: StackPolicy | None, *, has_dumps: bool, may_stop: bool = False
+) -> StackTransferRequest:
+    """The request for the backup before a release, without its ID. `may_stop`: a user has agreed to a stop."""
+    request = StackTransferRequest(
+        StackTransferKind.BACKUP, stack, who, f"before generation {generation}", release=generation
+    )
+    if policy is None or policy.before_release is True:
+        return request
+    if has_dumps:
+        return replace(request, never_stops=True, must_be_quick=policy.before_release == AUTO)
+    return replace(request, needs_files=True, never_stops=not may_stop)
+
+
 def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) -> StackTransfer | None:
     """The deploy's own backup, or the good one that was under way for the deploy before. None if it needs a new one.
 
     Only the newest set counts, because `keep` spares no other until the deploy has stored its ID.
     """
-    own = next((transfer for transfer in record.transfers if transfer.id.startswith(release_id(revision))), None)
+    id = release_id(revision)
+    own = next((one for one in record.transfers if one.id.startswith(id) or one.claimed_by == id), None)
     if own and own.is_sealing and abs(now_s - own.saved_s) > FRESH_S:
         return None
     if own and own.state is not TransferState.SUCCEEDED:
@@ -194,11 +209,14 @@ def may_back_up_early(policy: StackPolicy | None, history: Sequence[Revision]) -
 
     The copies may fail or take long, so it must stop no service. After an unfinished deploy, a restore may come first.
     """
+    return not (history[0].deploy or Deploy()).backup_stop and may_back_up_ahead(policy, history[1:])
+
+
+def may_back_up_ahead(policy: StackPolicy | None, earlier: Sequence[Revision]) -> bool:
+    """Whether the backup of the deploy that follows these revisions may begin before that deploy is certain."""
     if policy is None or not policy.before_release or policy.before_release is True:
         return False
-    if (history[0].deploy or Deploy()).backup_stop:
-        return False
-    return any(revision.deploy and revision.deploy.succeeded for revision in history[1:2])
+    return any(revision.deploy and revision.deploy.succeeded for revision in earlier[:1])
 
 
 def lets_release_go_on(backup: StackTransfer) -> bool:
