@@ -96,10 +96,10 @@ def test_retention_waits_for_the_rollout_but_not_for_ever(monkeypatch: pytest.Mo
     upkeeps: list[Upkeep] = []
     do = Upkeep._do
 
-    async def noted(upkeep: Upkeep, *arguments: Any) -> None:
+    async def noted(upkeep: Upkeep, *arguments: Any) -> float:
         upkeeps.append(upkeep)
         runs.append(arguments)
-        await do(upkeep, *arguments)
+        return await do(upkeep, *arguments)
 
     monkeypatch.setattr(Upkeep, "_do", noted)
     monkeypatch.setattr("skep.controller.backups.upkeep.DEPLOY_MAX_S", 90)
