@@ -1817,6 +1817,7 @@ class StackTransfer(TypedDict):
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
     `uploadedSeconds` is set once a release may go on beside the seal of its backup, whose parts are then all uploaded.
+    `awaitsDeploy` marks a backup that has begun during a build. `claimedBy` names the deploy that has then taken it.
     The other fields are those of a volume's transfer."""
 
     id: str
@@ -1858,6 +1859,8 @@ class StackTransfer(TypedDict):
     cause: Cause | None
     unsaved: list[str]
     uploadedSeconds: float
+    awaitsDeploy: bool
+    claimedBy: str
 
 StackTransferKind: TypeAlias = Literal["backup", "restore", "drill"]
 

@@ -1760,6 +1760,8 @@ export interface StackTransfer {
   cause: Cause | null;
   unsaved: Array<string>;
   uploadedSeconds: number;
+  awaitsDeploy: boolean;
+  claimedBy: string;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";
