@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.sets.plan_results import FRESH_S
+from skep.controller.backups.plan_results import FRESH_S
 from skep.model.errors import RefusedError
 from skep.model.sets import StoredStackTransfer
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application, with_application

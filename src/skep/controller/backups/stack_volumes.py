@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from skep.controller.backups.cluster_volumes import ClusterVolumes
+from skep.controller.backups.plan_results import PlanResults
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.model.errors import RefusedError
 from skep.model.restic import JobFailure, Space
@@ -38,14 +39,15 @@ class StackVolumes:
         self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._clock = clock
+        self._measured = PlanResults[dict[str, Space | JobFailure]](clock)
         self.records = cluster_volumes.pins.transfers
 
     # --- Plans
 
-    async def plan(self, request: StackVolumesRequest) -> StackVolumesPlan:
+    async def plan(self, request: StackVolumesRequest, *, is_dry_run: bool = False) -> StackVolumesPlan:
         """Choose the nodes, and measure. Raises RefusedError with a line for each refusal.
 
-        A backup leaves out volumes that never had data.
+        A backup leaves out volumes that never had data. The start of a restore takes the measurements of its dry run.
         """
         self._require_idle(request.cluster, (item.volume for item in request.items), request.stack)
         request, notes = await self._routed(request)
@@ -65,10 +67,7 @@ class StackVolumes:
             view = stack_volumes.plan_view(stored, observed, [*notes, *mount_notes])
             with_parents = tuple(item.volume for item in stored.items if item.may_use_parent)
             return StackVolumesPlan(view, request.items, {}, with_parents)
-        # Each volume that may exist is measured. A node without any measures a new one, to learn its free space.
-        present = [item for item in stored.items if not item.is_new]
-        one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
-        spaces = await self._measure(request.cluster, [*dict.fromkeys((*present, *one_per_node))])
+        spaces = await self._measure_targets(stored, is_dry_run=is_dry_run)
         stored, free, notes = stack_volumes.with_space(stored, spaces, ignore_space=request.ignore_space)
         stored, swap_notes = await self._cluster_volumes.swaps.plan(
             stored, (spaces[item.volume] for item in stored.items), ignore_space=request.ignore_space
@@ -122,6 +121,21 @@ class StackVolumes:
         files = {volume: space.files for volume, space in measured.items()}
         items = [replace(item, size_bytes=sizes.get(item.volume)) for item in stored.items]
         return [*stack_volumes.stop_notes(items, stored.stop_s, services, 0.0, files)]
+
+    async def _measure_targets(self, stored: StoredTransfer, *, is_dry_run: bool) -> dict[str, Space | JobFailure]:
+        """Measure each volume of a restore that may exist. A node without any measures a new one, for its free space."""
+        cluster = stored.transfer.cluster
+        present = [item for item in stored.items if not item.is_new]
+        one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
+        key = (cluster, *((item.volume, item.target_id, item.is_new) for item in stored.items))
+        if (planned := self._measured.take(key)) and not is_dry_run:
+            return planned
+        spaces = await self._measure(cluster, [*dict.fromkeys((*present, *one_per_node))])
+        # An empty volume needs no consent, so that must not be out of date.
+        has_data = all(isinstance(space, Space) and space.exists and not space.is_empty for space in spaces.values())
+        if is_dry_run and has_data:
+            self._measured.keep(key, spaces)
+        return spaces
 
     async def _measure(self, cluster: str, items: Sequence[TransferItem]) -> dict[str, Space | JobFailure]:
         """Measure each volume on its target, or in a backup on its present node."""

@@ -3,6 +3,7 @@
 from skep.controller.automation.first_drills import FirstDrills
 from skep.controller.automation.frequent_backups import FrequentBackups
 from skep.controller.automation.set_schedules import SetSchedules
+from skep.controller.backups.plan_results import PlanResults
 from skep.controller.features.backups import BackupFeature
 from skep.controller.features.builds import BuildFeature
 from skep.controller.features.core import Core, Feature
@@ -12,7 +13,6 @@ from skep.controller.sets.app_jobs import AppJobs
 from skep.controller.sets.downloads import Downloads
 from skep.controller.sets.driver import StackTransferDriver
 from skep.controller.sets.dump_spaces import DumpSpaces
-from skep.controller.sets.plan_results import PlanResults
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.priorities import JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner

@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
+from skep.controller.backups.plan_results import PlanResults
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.sets.plan_results import PlanResults
 from skep.model.engine import Node
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.restic import JobFailure, Space

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.backups.cluster_volumes import ClusterVolumes
+from skep.controller.backups.plan_results import PlanResults
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.stack_volumes import StackVolumes
@@ -17,7 +18,6 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy, unfinished_jobs
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.sets.dump_spaces import DumpSpaces
-from skep.controller.sets.plan_results import PlanResults
 from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.model import suggest
 from skep.model.app_jobs import scratch_name
@@ -228,7 +228,7 @@ class StackTransferPlanner:
             await self._require_unshared(observed, backup)
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
-        stored, plan = await self._plan_restore(request, stored, observed, backup, warnings)
+        stored, plan = await self._plan_restore(stored, observed, backup, warnings, is_dry_run=is_dry_run)
         is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild
         if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
             raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
@@ -414,13 +414,16 @@ class StackTransferPlanner:
 
     async def _plan_restore(
         self,
-        request: StackTransferRequest,
         stored: StoredStackTransfer,
         observed: StackObservation,
         backup: BackupSet,
         warnings: list[str],
+        *,
+        is_dry_run: bool,
     ) -> Planned:
         """Plan a restore of `backup`: a user's, or one with which a rebuild fills the volumes of a new Swarm."""
+        request = stored.request
+        assert request is not None
         stack = observed.stack
         is_rebuild = bool(request.fill)
         if not is_rebuild:
@@ -436,7 +439,7 @@ class StackTransferPlanner:
         warnings = [*versions, *newest.two_times_warnings(backup, [item.volume for item in items]), *warnings]
         stored = plans.with_set(stored, backup, warnings)
         volumes_request = plans.volumes_request(stored, stack, items)
-        volumes_plan = await self.volumes.plan(volumes_request)
+        volumes_plan = await self.volumes.plan(volumes_request, is_dry_run=is_dry_run)
         if is_rebuild:
             plans.require_missing(volumes_plan.items)
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, backup)
