@@ -123,7 +123,7 @@ class StackVolumes:
         return [*stack_volumes.stop_notes(items, stored.stop_s, services, 0.0, files)]
 
     async def _measure_targets(self, stored: StoredTransfer, *, is_dry_run: bool) -> dict[str, Space | JobFailure]:
-        """Measure each volume of a restore that may exist. A node without any measures a new one, for its free space."""
+        """Measure each volume of a restore that may exist. A node without any measures a new one, for its disk."""
         cluster = stored.transfer.cluster
         present = [item for item in stored.items if not item.is_new]
         one_per_node = {item.target_id: item for item in (*stored.items, *present)}.values()
