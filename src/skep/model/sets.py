@@ -446,8 +446,9 @@ class StoredStackTransfer:
 
     @property
     def ends_before_clean_up(self) -> bool:
-        """Whether services wait for its end: those of a rebuild, or those of the release that it precedes."""
-        return self.is_rebuild or bool(self.transfer.release and not self.outcome)
+        """Whether a rebuild or a release waits for its end, or it has swapped volumes and so left no data to remove."""
+        is_swap = any(item.is_aside for item in self.items_by_volume.values())
+        return self.is_rebuild or bool((self.transfer.release or is_swap) and not self.outcome)
 
     @property
     def has_files_beside_dumps(self) -> bool:

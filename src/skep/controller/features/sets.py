@@ -39,10 +39,11 @@ class SetFeature(Feature):
             dump_spaces,
             PlanResults(clock),
         )
+        engine_of = core.node_engines.if_known
         app_jobs = AppJobs(
-            core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of=core.node_engines.if_known
+            core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of, core.early_stops
         )
-        scratch = ScratchCleaner(core.jobs, core.node_engines.if_known, core.helper_image, clock)
+        scratch = ScratchCleaner(core.jobs, engine_of, core.helper_image, clock)
         priorities = JobPriorities(core.jobs, core.node_engines.if_known)
         self._driver = StackTransferDriver(
             plans, app_jobs, scratch, priorities, builds.backups.follow, core.event_log, clock, supervisor

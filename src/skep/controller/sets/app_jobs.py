@@ -21,6 +21,7 @@ from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.controller.sets.scratch import EngineOf
 from skep.controller.workloads.swarm.actuator import service_named
 from skep.controller.workloads.swarm.backend import look_up_names
+from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.app_jobs import OWNER_LABEL, AppOrder, AppRole
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
@@ -74,6 +75,7 @@ class AppJobs:
         image: HelperImage,
         clock: Clock,
         engine_of: EngineOf,
+        early_stops: EarlyStops,
     ) -> None:
         self._jobs = jobs
         self._catalog = catalog
@@ -81,6 +83,7 @@ class AppJobs:
         self._image = image
         self._clock = clock
         self._engine_of = engine_of
+        self._early_stops = early_stops
         self._watches: dict[str, _Watch] = {}
 
     async def create(self, order: AppOrder) -> None:
@@ -243,6 +246,7 @@ class AppJobs:
 
     async def _stop_and_check(self, order: AppOrder) -> JobFailure | None:
         """Stop the copy. Once it has exited cleanly, create the helper job that checks its volume."""
+        await self._signal_copy(order)
         parts = await self._driver(order).stop()
         if is_stopping(parts):
             return await self._failure_while_finishing(order)
@@ -253,6 +257,13 @@ class AppJobs:
         loaded_volume = dict(order.volumes).get(original.dump_of, first_mounted)
         await self._create_helper(order, "check", loaded_volume, app_requests.other_data(original))
         return None
+
+    async def _signal_copy(self, order: AppOrder) -> None:
+        """Signal a copy before Swarm has its stop, which spares Swarm's pause if it ends at once. It never restarts."""
+        tasks = [part.task for part in await self._driver(order).observe() or () if part.task and part.task.runs]
+        async with self._jobs.manager(order.cluster) as manager:
+            if tasks and (service := await service_named(manager, order.name)):
+                await self._early_stops.signal(order.cluster, manager, service, tasks)
 
     async def _failure_while_finishing(self, order: AppOrder) -> JobFailure | None:
         """Why the stop or check of a copy is given up, if so: its node takes no tasks, or it takes too long."""

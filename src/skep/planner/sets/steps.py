@@ -616,7 +616,7 @@ def _clean(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFa
     """End the transfer when its clean-up is done.
 
     In two cases it ends first, and the driver cleans up afterwards: if a copy on a real volume has not certainly ended,
-    and if a rebuild or a release waits for it.
+    and if it `ends_before_clean_up`.
     """
     if facts.leftovers is not None and not _is_preparation_ending(stored, facts):
         return cleaned(_ended(stored, facts.now_s), facts.leftovers)

@@ -45,7 +45,7 @@ class EarlyStops:
         tasks: Sequence[Task],
         is_due: IsDue | None = None,
     ) -> None:
-        """Signal the running `tasks` that Swarm has been told to stop, and wait a moment for their ends.
+        """Signal the running `tasks` that Swarm will not restart, and wait a moment for their ends.
 
         Any failure leaves the task to Swarm.
         """
