@@ -42,7 +42,7 @@ class Data:
             self._sql(_WRITE_ROWS.format(rows_per_photo=ROWS // PHOTOS, first=part * ROWS + 1, last=(part + 1) * ROWS))
             program = _WRITE_PHOTOS.format(first=part * PHOTOS, end=(part + 1) * PHOTOS, size_bytes=PHOTO_BYTES)
             self._run_in("web", f"mkdir -p media/archive; python3 -c {shlex.quote(program)}")
-        self._sql("VACUUM ANALYZE")
+        self._sql("VACUUM (ANALYZE, PARALLEL 0)")  # workers would need more than the container's shared memory
         self.size = size
 
     def damage(self) -> None:
