@@ -108,7 +108,8 @@ class Shop:
         for number, (step, pattern) in enumerate(CALLS[kind].items()):
             self.host.run(f"cd {CACHE}; echo {shlex.quote(pattern)} >next; mv next hold")
             if number == 0:
-                self.laptop.skep("stack", kind, "shop", *(["--yes"] if kind == "restore" else []))
+                in_place = ["--yes", "--ignore-space"] if kind == "restore" else []  # `test_swaps.py` has the swap
+                self.laptop.skep("stack", kind, "shop", *in_place)
             eventually(self._held_pattern, pattern.strip(), poll_s=0.3)
             yield step
 
