@@ -1,6 +1,5 @@
 """`skep deploy` on fake hosts: the lock, the serial, and the cases that need an install."""
 
-import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
@@ -182,5 +181,5 @@ def test_only_a_real_build_is_announced(builds_early: bool, is_dry: bool) -> Non
     release = SiteRelease(site, announce_builds=lambda: deployed_at_announcements.append(site.deployed))
     wanted = wanted_by(site.folder, site.folder_settings(), site.version, site.build)
     deployer = Deployer(site.folder, wanted, site.connect, release, WorkingBuilder(), site, "ann", False, builds_early)
-    asyncio.run(deployer.run(Consent(), is_dry=is_dry))
+    run(lambda: deployer.run(Consent(), is_dry=is_dry))
     assert deployed_at_announcements == ([] if is_dry else ["shop:1"])
