@@ -31,7 +31,7 @@ x-skep:
 services:
   db:
     image: {IMAGE}
-    environment: {{POSTGRES_PASSWORD: secret, PGUSER: postgres}}
+    environment: {{POSTGRES_PASSWORD: kV9-of-the-database, PGUSER: postgres}}
     volumes: [data:/var/lib/postgresql/data]
     healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 1s, start_period: 1m}}
     deploy: {{endpoint_mode: dnsrr}}
