@@ -65,11 +65,11 @@ CALLS = {
         "seal": "backup /sets/shop",
     },
     "restore": {
-        "read": "json stats ",
+        "read": "stats --no-lock",
         "first-save": "backup /volumes/shop_uploads",
-        "first-read-back": "json diff ",
+        "first-read-back": "diff --no-lock",
         "save": "backup /volumes/shop_uploads",
-        "read-back": "json diff ",
+        "read-back": "diff --no-lock",
         "restore": "target=/orders/4/volumes",
     },
 }

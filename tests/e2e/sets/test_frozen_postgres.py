@@ -18,7 +18,7 @@ services:
   db:
     image: {IMAGE}
     command: postgres -c max_wal_size=48MB -c min_wal_size=32MB -c wal_level=minimal -c max_wal_senders=0
-    environment: {{POSTGRES_PASSWORD: secret, PGUSER: postgres}}
+    environment: {{POSTGRES_PASSWORD: kV9-of-the-database, PGUSER: postgres}}
     volumes: [data:/var/lib/postgresql/data]
     deploy: {{endpoint_mode: dnsrr}}
 volumes:
