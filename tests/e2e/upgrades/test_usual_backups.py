@@ -93,8 +93,13 @@ def seals(site: Site, stack: str) -> set[str]:
     return {seal["id"] for seal in found if f"skep.stack={stack}" in seal["tags"]}
 
 
+def listed_problems(site: Site) -> list[dict]:
+    """All but that of the release's proxy, which `test_installation.py` updates."""
+    return [problem for problem in status(site)["problems"] if problem["reason"] != "ProxyOutdated"]
+
+
 def problems(site: Site) -> set[tuple[str, str]]:
-    return {(problem["name"], problem["reason"]) for problem in status(site)["problems"]}
+    return {(problem["name"], problem["reason"]) for problem in listed_problems(site)}
 
 
 def generations(site: Site) -> list[int]:
@@ -109,7 +114,7 @@ def upgrade(site: Site) -> None:
     assert "No changes" in site.laptop.install()
     assert generations(site) == [1, 1, 2]
     eventually(lambda: problems(site), {("notes", "BackupsNotScheduled"), ("wiki", "BackupsNotScheduled")}, poll_s=3)
-    assert {problem["command"] for problem in status(site)["problems"]} == {"skep deploy notes", "skep deploy wiki"}
+    assert {problem["command"] for problem in listed_problems(site)} == {"skep deploy notes", "skep deploy wiki"}
     site.laptop.skep("status", exits=None)
 
 
