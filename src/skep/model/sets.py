@@ -446,7 +446,7 @@ class StoredStackTransfer:
 
     @property
     def ends_before_clean_up(self) -> bool:
-        """Whether a rebuild or a release waits for its end, or it has swapped volumes and so left no data to remove."""
+        """Whether it does not wait for its clean-up: in a rebuild, before a release, and after a swap of volumes."""
         is_swap = any(item.is_aside for item in self.items_by_volume.values())
         return self.is_rebuild or bool((self.transfer.release or is_swap) and not self.outcome)
 

@@ -50,8 +50,8 @@ def restore(
 ) -> None:
     """Restore the volumes of a stack, or of some services.
 
-    Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep loads and verifies the dumps while
-    the services run. Then it stops them, saves the current data, and starts them when all volumes are back.
+    Shows the plan, and asks. Without a terminal, replacing data needs --yes. skep restores beside the live data if
+    there is room, and stops the services only to swap the volumes. It saves the replaced data to the repository.
 
     If the policy has `every`, replacing data needs --at, because the newest backup may hold the accident.
 

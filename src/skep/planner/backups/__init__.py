@@ -16,7 +16,7 @@ a *batch* is one job with several orders.
   `freezes.py` explains the backup `while: frozen`, which needs no stop, and `parents.py` which files it reads.
 - A restore is safe because it first reads the wanted snapshot, saves the current data (unless `--no-save`), and reads
   that back. A failure returns to the saved data. If it cannot, the copy stays marked, and no service starts on it.
-  If it can, it overwrites nothing: `swaps.py` explains the restore beside the live data.
+  A restore that swaps its volumes overwrites nothing, and saves the old data afterwards: see `swaps.py`.
 - A move is safe because it never writes the source. The pin moves only once the target is complete, and no job can
   still write it. A failure before that starts the services on the source again. The old copy stays in either case.
 - A crash is safe because each state is stored before anything is done for it, and every action can be repeated.

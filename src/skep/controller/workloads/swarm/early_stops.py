@@ -3,7 +3,8 @@
 A node that is told to stop a task waits for 1 s, withdraws its address, sleeps for 2 s, and only then sends the signal,
 even if the container is shutting down already. So only the programs of `model/stop_signals.py` are signalled early.
 
-Swarm has the stop by then, so it restarts nothing. It also keeps the grace period: skep never kills.
+Swarm restarts nothing, because it has the stop by then, or the task is a job. It also keeps the grace period: skep
+never kills.
 """
 
 import asyncio
