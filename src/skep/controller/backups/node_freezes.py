@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from skep.controller.backups.node_logins import LASTING, NO_LOGINS, PASSING, NodeLogins
+from skep.controller.backups.node_logins import LASTING, PASSING, NodeLogins
 from skep.model.errors import RefusedError
 from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
 from skep.model.transfers import StoredTransfer, TransferItem
@@ -61,5 +61,5 @@ class NodeFreezes:
 
     async def _reach(self, cluster: str, node_id: str) -> tuple[Freezer, str]:
         if self.freezer is None:
-            raise RefusedError(NO_LOGINS)
+            raise RefusedError("this server logs in to no host")
         return self.freezer, await self.logins.endpoint(cluster, node_id)

@@ -11,8 +11,6 @@ PASSING = (UnavailableError, NotReadyError)
 """The errors of a login or its command that another try may not meet."""
 LASTING = (RefusedError, RejectedError, NotFoundError)
 
-NO_LOGINS = "this server logs in to no host"
-
 
 @dataclass(frozen=True, slots=True)
 class NodeLogins:

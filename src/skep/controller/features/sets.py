@@ -44,7 +44,7 @@ class SetFeature(Feature):
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of, core.early_stops
         )
         scratch = ScratchCleaner(core.jobs, engine_of, core.helper_image, clock)
-        priorities = JobPriorities(core.jobs, core.node_engines.if_known)
+        priorities = JobPriorities(core.jobs, engine_of)
         self._driver = StackTransferDriver(
             plans, app_jobs, scratch, priorities, builds.backups.follow, core.event_log, clock, supervisor
         )

@@ -146,43 +146,36 @@ def copy_problems(cluster: str, volume: str, copies: Iterable[OldCopy], nodes: S
 
 
 def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemView:
-    subject = full_name(cluster, volume)
     save = f"skep volume backup {volume} --node {node.name} --wait"
     saving = f"`{save}`, which then prints how to read its rows or files beside the live ones"
     advice = f"Save it with {saving}. Or delete it with `skep volume rm {volume} --node {node.name} --yes`."
     if node.state == "down":
         advice = f"If the node returns, save it with {saving}. This problem also ends if the node leaves the Swarm."
-    return ProblemView(
-        id=f"{VOLUME}/{subject}/Copy/{node.id}",
-        attention=Attention.NEEDS_YOU,
-        kind=VOLUME,
-        subject=subject,
-        name=volume,
-        reason="UnsavedCopy",
-        cause=f"its old copy on node {node.name} may have writes that no backup has",
-        cluster=cluster,
-        since_s=copy.since_s,
-        advice=advice,
-        command="skep volume ls",
-    )
+    cause = f"its old copy on node {node.name} may have writes that no backup has"
+    problem = _copy_problem(cluster, volume, node.id, cause, copy.since_s)
+    return replace(problem, advice=advice, command="skep volume ls")
 
 
 def aside_problems(transfers: Iterable[StoredTransfer]) -> Iterator[ProblemView]:
     """A problem for each volume whose old data a swap has left unsaved. `transfers` are the unfinished ones."""
     for stored, item in swaps.left_aside(transfers):
-        cluster = stored.transfer.cluster
-        subject = full_name(cluster, item.volume)
-        removal = f"docker volume rm {item.aside}"
-        yield ProblemView(
-            id=f"{VOLUME}/{subject}/Copy/{item.aside}",
-            attention=Attention.NEEDS_YOU,
-            kind=VOLUME,
-            subject=subject,
-            name=item.volume,
-            reason="UnsavedCopy",
-            cause=f"the data that a restore has replaced is only on the disk of node {item.home}",
-            cluster=cluster,
-            since_s=stored.transfer.ended_s,
-            advice=f"Save it with `{swaps.save_command(item)}`. Or delete it with `{removal}` there.",
-            command=f"skep volume history {item.volume}",
-        )
+        cause = f"the data that a restore has replaced is only on the disk of node {item.home}"
+        advice = f"Save it with `{swaps.save_command(item)}`. Or delete it with `docker volume rm {item.aside}` there."
+        problem = _copy_problem(stored.transfer.cluster, item.volume, item.aside, cause, stored.transfer.ended_s)
+        yield replace(problem, advice=advice, command=f"skep volume history {item.volume}")
+
+
+def _copy_problem(cluster: str, volume: str, place: str, cause: str, since_s: float) -> ProblemView:
+    """The problem of an unsaved copy, without its advice. `place` tells the copies of one volume apart."""
+    subject = full_name(cluster, volume)
+    return ProblemView(
+        id=f"{VOLUME}/{subject}/Copy/{place}",
+        attention=Attention.NEEDS_YOU,
+        kind=VOLUME,
+        subject=subject,
+        name=volume,
+        reason="UnsavedCopy",
+        cause=cause,
+        cluster=cluster,
+        since_s=since_s,
+    )
