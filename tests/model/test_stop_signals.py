@@ -20,6 +20,8 @@ from skep.model.stop_signals import ContainerProcess, StopTarget, tolerates_seco
         (["docker-init"], "SIGTERM", False),
         (["redis-server"], "SIGINT", False),
         (["nginx"], "SIGTERM", False),
+        (["apache2", "apache2"], "SIGWINCH", False),
+        (["httpd", "httpd"], "SIGWINCH", False),
         ([], "SIGTERM", False),
     ],
 )

@@ -8,12 +8,12 @@ _TOLERATED = {
     **dict.fromkeys(("gunicorn", "uvicorn", "redis-server", "valkey-server"), ("TERM",)),
     **dict.fromkeys(("mysqld", "mariadbd", "mongod", "memcached"), ("TERM",)),
     **dict.fromkeys(("nginx", "php-fpm"), ("QUIT",)),
-    **dict.fromkeys(("httpd", "apache2"), ("WINCH",)),
     "postgres": ("INT", "TERM"),
 }
 """By program, the signals that begin its orderly shutdown, and that change nothing once it has begun.
 
 The signal matters: Redis and Uvicorn quit at once on a second SIGINT, and nginx cuts its requests on the first SIGTERM.
+Apache is not listed, because a second SIGWINCH makes its prefork module cut the open requests.
 """
 
 _INITS = ("docker-init", "tini")
