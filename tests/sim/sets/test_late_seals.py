@@ -135,3 +135,14 @@ async def test_a_release_without_a_dump_waits_for_the_seal(app: Application) -> 
     await release_up_to_the_seal(app)
     await app.sim.clock.sleep(30)
     assert image(app) == "web:1"
+
+
+@with_application
+async def test_a_seal_that_lacks_a_part_is_not_repeated(app: Application) -> None:
+    app.restic.holds_s["seal"] = 5
+    await release_up_to_the_seal(app)
+    snapshots = app.restic.repository.snapshots
+    snapshots[:] = (part for part in snapshots if part.path != f"/volumes/{UPLOADS}")
+    backup = await app.result(60)
+    assert (backup.state, backup.dumps_only) == ("failed", True)
+    await follow_advice(app, await roll_back(app))

@@ -334,9 +334,10 @@ def _step_failed(
 
 
 def _may_seal_again(stored: StoredStackTransfer, cause: Cause | None, now_s: float) -> bool:
-    """Whether a failed seal is repeated. A repository that is gone has taken the parts with it."""
+    """Whether a failed seal is repeated. That cannot help once a part, or the whole repository, is gone."""
     transfer = stored.transfer
-    return transfer.is_sealing and cause is not Cause.NO_REPOSITORY and abs(now_s - transfer.uploaded_s) < SEAL_S
+    lacks_parts = cause in (Cause.NO_REPOSITORY, Cause.NO_SNAPSHOT)
+    return transfer.is_sealing and not lacks_parts and abs(now_s - transfer.uploaded_s) < SEAL_S
 
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
