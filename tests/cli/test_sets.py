@@ -92,6 +92,18 @@ def test_a_wait_reports_only_the_kind_that_it_names(
     assert all(front.sets.read_only_the_store)
 
 
+def test_a_wait_passes_over_a_head_start(shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch) -> None:
+    kept = {"t1": replace(BACKED_UP, state=TransferState.SKIPPED, awaits_deploy=True), "t2": BACKED_UP}
+
+    async def get(stack: str, id: str, wait_s: float = 0) -> StackTransfer:
+        return kept[id]
+
+    monkeypatch.setattr(front.sets, "get", get)
+    transfers = tuple(replace(one, id=id) for id, one in kept.items())
+    front.sets.known = StackBackupsView("shop", "managers", transfers=transfers)
+    assert shell.skep("stack", "wait", "shop", "backup").code == 0
+
+
 def test_a_restore_sends_its_options_only_with_a_confirmation(shell: Shell, front: FrontDouble) -> None:
     front.sets.planned = replace(STACK_PLAN, losses=("a loss",))
     command = "stack restore shop --at 5e7a0000 --node node/w3 --from old --no-save --why test -o json"

@@ -354,8 +354,8 @@ class StackTransferRecord:
 
     @property
     def ordinary(self) -> tuple[StackTransfer, ...]:
-        """The transfers without the frequent backups."""
-        return tuple(transfer for transfer in self.transfers if not transfer.is_frequent)
+        """The transfers without the frequent backups, and without the head starts that no deploy has taken."""
+        return tuple(one for one in self.transfers if not one.is_frequent and (one.is_active or not one.awaits_deploy))
 
     @property
     def active_ordinary(self) -> StackTransfer | None:

@@ -83,3 +83,10 @@ async def test_a_head_start_does_not_use_up_a_due_time(app: Application) -> None
     assert (await app.start(BACKUP, due_s=due_s)).awaits_deploy
     await app.result()
     assert (await app.do(BACKUP, due_s=due_s)).due_s == due_s
+
+
+@with_application
+async def test_a_head_start_in_vain_does_not_hide_the_last_backup(app: Application) -> None:
+    await begin_build(app)
+    await app.sim.clock.sleep(60)
+    assert await app.core.sets.get("shop") == app.core.sets.records.of("shop").last_good

@@ -133,7 +133,8 @@ def _newest_id(client: Client, name: str, kind: str) -> str:
     found = [transfer for transfer in stored["transfers"] if transfer["kind"] == kind]
     if not found:
         raise CommandError(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
-    found = [transfer for transfer in found if not transfer.get("isFrequent")] or found  # they would hide a failure
+    # A frequent backup would hide a failure, and a head start without its deploy any result.
+    found = [one for one in found if not (one.get("isFrequent") or one.get("awaitsDeploy"))] or found
     newest = next((transfer for transfer in found if transfer["state"] == "running"), found[0])
     if newest["state"] != "running":
         CommandError(f"note: no {kind} is running. The last one is from {moment(newest['createdSeconds'])}").show()
