@@ -360,7 +360,7 @@ def _tell_watches(wanted: Iterable[Goal], views: Mapping[str, KeyView]) -> None:
     """Name the stacks whose watch outlasts the wait."""
     for goal in wanted:
         if goal.until_serving and is_watched(views[goal.key]):
-            tell(watch_note(views[goal.key], is_rollback=goal.is_rollback))
+            tell(watch_note(views[goal.key]))
 
 
 def _warn_if_stopped(views: Iterable[KeyView]) -> None:

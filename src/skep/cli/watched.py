@@ -23,14 +23,18 @@ def is_watched(view: KeyView) -> bool:
     return not state_of(view).final and all(member["life"] in _SETTLED for member in view["members"])
 
 
-def watch_note(view: KeyView, *, is_rollback: bool) -> str:
+def _is_rolling_back(view: KeyView) -> bool:
+    return any(condition["reason"] == "RollingBack" for condition in view["conditions"])
+
+
+def watch_note(view: KeyView) -> str:
     """Say what the server does if a watched stack fails after the command has ended."""
     deploy = view["deploy"]
     assert deploy
     answer = "If it keeps crashing, the server reports a problem"
     if deploy["cannotUndo"]:
         answer += f". It does not roll back, because {deploy['cannotUndo']}"
-    elif not is_rollback:
+    elif not _is_rolling_back(view):
         answer = "After a crash in the next seconds, it rolls back unless that would harm data, and reports a problem"
     name = view["name"]
     return plain(f"{name} serves, and the server goes on watching it. {answer}. See `skep stack history {name}`.")
@@ -40,14 +44,15 @@ def await_watch(client: Client, stack: str, timeout_s: float, *, only_rollback: 
     """Wait while the stack is watched, or with `only_rollback` while its rollback is.
 
     The result of the watch decides whether the next release takes a backup, and where the next rollback leads.
+    A restore or restart is refused while Swarm still monitors the new containers.
     """
 
     def is_awaited() -> bool:
         view = client.get(path_of("stack", stack), returns=KeyView)
-        is_rollback = any(condition["reason"] == "RollingBack" for condition in view["conditions"])
-        return is_watched(view) and (is_rollback or not only_rollback)
+        return is_watched(view) and (_is_rolling_back(view) or not only_rollback)
 
     with suppress(CommandError):  # the caller's own request reports it
         if is_awaited():
-            tell(plain(f"stack/{stack}: waiting until the server has watched its last change to the end"))
+            name = stack.removeprefix("stack/")
+            tell(plain(f"stack/{name}: waiting until the server has watched its last change to the end"))
             all(poll(client, is_awaited, tell, deadline_s=time.monotonic() + timeout_s))

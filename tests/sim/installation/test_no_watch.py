@@ -5,12 +5,16 @@ from typing import Any
 import pytest
 
 from skep.cli import watched
+from skep.cli.commands import sets
+from skep.cli.commands.lifecycle import restart_stack
 from skep.cli.commands.stacks import rollback
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.wait import Goal, wait_for
 from skep.model.overview import Attention
+from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_domain_releases import Site, site
 from tests.sim.installation.test_folder_stacks import laptop
 
@@ -108,3 +112,37 @@ def test_crashes_after_a_rollback_are_reported(site: Site) -> None:
     roll_back(site, to=2)
     site.sleep(60)
     assert (site.results()[-1], "CrashLooping" in problems(site)) == ("failed", True)
+
+
+def test_a_restore_can_follow_a_rollback_at_once(site: Site, capsys: Output) -> None:
+    options: dict[str, Any] = {"repository": "offsite", "why": "", "dry_run": False, "wait": True, "timeout_s": 300}
+    site.release("1", volumes=["data:/data"])
+    site.release("2", volumes=["data:/data"])
+    site.swarm.objects.create("secret", {"Name": "backup-password"}, b"open")
+    site.sim.repositories["offsite"] = REPOSITORY
+    site.laptop.restart_server()
+    site.release("2", volumes=["data:/data"], environment={"A": "1"})
+    sets.backup(site.laptop, "shop", True, "table", **options)
+    roll_back(site)
+    sets.restore(site.laptop, "shop", (), None, None, True, False, None, False, "table", **options)
+    assert "Stack shop is restored" in capsys.readouterr().out
+
+
+def test_no_rollback_is_promised_for_a_watched_rollback(site: Site, capsys: Output) -> None:
+    site.release("1")
+    site.release("2")
+    roll_back(site)
+    roll_back(site)
+    capsys.readouterr()
+    wait_for(site.laptop, [Goal("stack/shop", 4, until_serving=True)], 300)
+    assert "If it keeps crashing, the server reports a problem." in capsys.readouterr().err
+
+
+def test_a_restart_can_follow_a_rollback_at_once(site: Site) -> None:
+    site.release("1")
+    site.release("2")
+    roll_back(site)
+    restart_stack(
+        site.laptop, "shop", dry_run=False, if_generation=None, why="", wait=True, timeout_s=300, form="table"
+    )
+    assert site.results() == ["succeeded"] * 3

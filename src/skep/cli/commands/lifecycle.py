@@ -10,6 +10,7 @@ from skep.cli.commands.runs import wait_for_runs
 from skep.cli.output import flush
 from skep.cli.responses import ChangeView, PlanView
 from skep.cli.wait import Goal, wait_for
+from skep.cli.watched import await_watch
 
 
 def restart_workload(client: Client, name: str, **options: Any) -> None:
@@ -57,6 +58,7 @@ def restart_stack(client: Client, name: str, **options: Any) -> None:
       skep stack restart shop --dry-run
       skep stack restart shop web --wait
     """
+    await_watch(client, name, options["timeout_s"])
     _send(client, "restart", path_of("stack", name), **options)
 
 

@@ -17,6 +17,7 @@ from skep.cli.polling import reject_stale
 from skep.cli.responses import StackBackupsView, StackTransfer, StackTransferPlanView
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import contents_lines, proof_text, short_id
+from skep.cli.watched import await_watch
 from skep.installation.selection import site_command
 from skep.model.sizes import size_text
 
@@ -81,6 +82,7 @@ def restore(
         "services": list(selected),
         "anyVersion": any_version,
     }
+    await_watch(client, name, options["timeout_s"])
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
 
 
