@@ -115,7 +115,7 @@ def test_crashes_after_a_rollback_are_reported(site: Site) -> None:
 
 
 def test_a_restore_can_follow_a_rollback_at_once(site: Site, capsys: Output) -> None:
-    options: dict[str, Any] = {"repository": "offsite", "why": "", "dry_run": False, "wait": True, "timeout_s": 300}
+    options: dict[str, Any] = {"repository": "offsite", "why": "", "dry_run": False, "wait": True, "timeout_s": 0}
     site.release("1", volumes=["data:/data"])
     site.release("2", volumes=["data:/data"])
     site.swarm.objects.create("secret", {"Name": "backup-password"}, b"open")

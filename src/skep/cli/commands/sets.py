@@ -3,6 +3,7 @@
 A *set* is one backup of all volumes of a stack. A *drill* is a trial restore of a set into scratch volumes.
 """
 
+import math
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -82,7 +83,7 @@ def restore(
         "services": list(selected),
         "anyVersion": any_version,
     }
-    await_watch(client, name, options["timeout_s"])
+    await_watch(client, name, options["timeout_s"] or math.inf)
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
 
 
