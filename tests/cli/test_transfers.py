@@ -266,6 +266,15 @@ def test_a_saved_copy_opens_in_a_stack_that_shares_nothing(shell: Shell, front: 
     assert "skep volume restore shop_data --as copy-4bba301e --from offsite --at 4bba301e" in printed
 
 
+def test_saved_replaced_data_gets_no_advice_to_delete_a_copy(shell: Shell, front: FrontDouble) -> None:
+    saved = replace(BACKED_UP, is_of_old_copy=True, reader=CopyReader("sh", "/copy"), saved_snapshot=BACKED_UP.snapshot)
+    front.transfers.states = deque([MOVE, saved])
+    printed = shell.skep("volume", "backup", "shop_data", "--node", "worker-1", "--wait").out
+    assert "The replaced data of volume shop_data" in printed
+    assert "skep volume restore shop_data --at 4bba301e --from offsite" in printed
+    assert "volume rm" not in printed
+
+
 def test_rm_deletes_an_old_copy_after_a_confirmation(shell: Shell, front: FrontDouble) -> None:
     codes = [shell.skep("volume", "rm", "shop_data", "--node", "worker-1", *flag).code for flag in ([], ["--yes"])]
     assert codes == [1, 0]

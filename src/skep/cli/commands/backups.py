@@ -162,7 +162,8 @@ class _Requests(TransferRequests[Transfer, TransferPlanView]):
         if ended["kind"] == "backup":
             size = "" if ended["sizeBytes"] is None else f" ({size_text(ended['sizeBytes'])})"
             if ended.get("isOfOldCopy"):
-                copy = f"The old copy of volume {volume} on node {ended['source']}"
+                noun = "replaced data" if ended["savedSnapshot"] else "old copy"
+                copy = f"The {noun} of volume {volume} on node {ended['source']}"
                 return f"{copy} is saved to {ended['repository']}, as {snapshot}{size}."
             return f"Volume {volume} is backed up to {ended['repository']}, as {snapshot}{size}."
         if ended["kind"] == "restore":
@@ -177,7 +178,7 @@ class _Requests(TransferRequests[Transfer, TransferPlanView]):
             written = ended["asName"] or ended["volume"]
             return self.command("restore", written, "--at", short_id(snapshot), "--from", ended["repository"])
 
-        if ended.get("isOfOldCopy"):
+        if ended.get("isOfOldCopy") and not ended["savedSnapshot"]:  # skep itself deletes replaced data
             yield from opening_lines(ended, self.cluster)
             return
         if ended["kind"] == "backup":

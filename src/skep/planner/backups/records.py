@@ -63,9 +63,9 @@ def with_progress(stored: StoredTransfer, item: TransferItem, document: StoredTr
 
 
 def _with_saved_copy(stored: StoredTransfer, item: TransferItem, document: StoredTransfers) -> StoredTransfers:
-    """Note the snapshot of an old copy, once it has been read back."""
+    """Note the snapshot of an old copy, once it has been read back. An aside on its node has other data."""
     known = next((copy for copy in document.old_copies if copy.node_id == item.home_id), None)
-    if known is None or not item.is_read_back or stored.outcome:
+    if known is None or item.aside or not item.is_read_back or stored.outcome:
         return document
     return with_old_copy(document, replace(known, is_unsaved=False, snapshot=item.saved))
 

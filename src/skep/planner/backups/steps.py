@@ -903,7 +903,8 @@ def _after_other_success(stored: StoredTransfer, job: StoredJob) -> StoredTransf
         stored = _with_item(stored, job.volume, is_read_back=True)
         if stored.transfer.is_of_old_copy:
             stored = _with_view(stored, snapshot=stored.item_of(job.volume).saved)
-        elif job.volume == stored.items[0].volume and not saves_draft(stored):
+        is_replaced_data = stored.is_swap or not (stored.transfer.is_of_old_copy or saves_draft(stored))
+        if is_replaced_data and job.volume == stored.items[0].volume:
             stored = _with_view(stored, saved_snapshot=stored.item_of(job.volume).saved)
     return replace(stored, has_repository=True)
 

@@ -1,0 +1,55 @@
+"""The data that a swap has replaced, while it is only on its disk."""
+
+from functools import partial
+
+import pytest
+
+from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from tests.fakes.instances import Machine
+from tests.sim.data.transfer_run import recover
+from tests.sim.sets.application import DATA, RESTORE, UPLOADS
+from tests.sim.sets.five_volumes import FiveVolumes, run_five
+
+pytestmark = pytest.mark.slow
+
+run = partial(run_five, files=[UPLOADS], swaps=True)
+
+
+async def restore_without_upload(app: FiveVolumes) -> None:
+    await app.begin(RESTORE)
+    await app.reach("volumes:swap")
+    app.restic.repository.read_only = True
+    assert (await app.result()).state == "succeeded"
+    app.restic.repository.read_only = False
+    await app.sim.clock.sleep(600)
+
+
+async def transfer(app: FiveVolumes, kind: TransferKind, volume: str, node: Machine) -> Transfer:
+    """A transfer of one volume that must succeed."""
+    started = await app.core.transfers.start(TransferRequest(kind, volume, "ann", node=node.id))
+    ended = await app.core.transfers.get(volume, started.id, wait_s=3600)
+    assert ended.state == "succeeded", ended
+    return ended
+
+
+def other_worker(app: FiveVolumes, volume: str) -> Machine:
+    return next(machine for machine in app.sim.world.group("workers") if machine is not app.home(volume))
+
+
+@pytest.mark.guard
+def test_its_backup_does_not_count_for_the_old_copy_on_the_same_node() -> None:
+    async def test(app: FiveVolumes) -> None:
+        await restore_without_upload(app)
+        old, new = app.home(DATA), other_worker(app, DATA)
+        app.sim.world.stop(old)
+        await app.sim.clock.sleep(60)
+        await app.do(RESTORE, force=True, node=new.id)
+        await recover(app)
+        await app.sim.clock.sleep(60)
+        for volume in app.volumes:
+            for is_unsaved in (True, False):
+                saved = await transfer(app, TransferKind.BACKUP, volume, old)
+                [copy] = app.core.transfers.records.of("managers", volume).old_copies
+                assert (copy.is_unsaved, bool(saved.saved_snapshot)) == (is_unsaved, is_unsaved)
+
+    run(test)
