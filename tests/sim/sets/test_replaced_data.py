@@ -9,6 +9,7 @@ from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import recover
 from tests.sim.sets.application import DATA, RESTORE, UPLOADS
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
+from tests.sim.sets.test_swaps import unsaved
 
 pytestmark = pytest.mark.slow
 
@@ -51,5 +52,18 @@ def test_its_backup_does_not_count_for_the_old_copy_on_the_same_node() -> None:
                 saved = await transfer(app, TransferKind.BACKUP, volume, old)
                 [copy] = app.core.transfers.records.of("managers", volume).old_copies
                 assert (copy.is_unsaved, bool(saved.saved_snapshot)) == (is_unsaved, is_unsaved)
+
+    run(test)
+
+
+def test_each_backup_takes_the_data_of_another_restore() -> None:
+    async def test(app: FiveVolumes) -> None:
+        await restore_without_upload(app)
+        await restore_without_upload(app)
+        for volume in app.volumes:
+            await transfer(app, TransferKind.BACKUP, volume, app.home(volume))
+            await transfer(app, TransferKind.BACKUP, volume, app.home(volume))
+            assert volume not in unsaved(app)
+        await app.check_services(is_restored=True)
 
     run(test)

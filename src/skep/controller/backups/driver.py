@@ -156,12 +156,15 @@ class TransferDriver:
             await self._remove_spent_jobs(stored, work)
 
     async def _update_documents(self, stored: StoredTransfer) -> None:
-        """Bring the document of each volume up to the transfer's state."""
+        """Bring the document of each volume up to the transfer's state, and each restore whose aside it has saved."""
         cluster = stored.transfer.cluster
         for item in stored.items:
             document = self._records.document(cluster, item.volume)
             if with_progress(stored, item, document) != document:
                 await self._records.change(cluster, item.volume, partial(with_progress, stored, item))
+            for restore, unsaved in swaps.left_aside(self._records.unfinished()):
+                if item.is_read_back and unsaved.aside == item.aside:
+                    await self._records.change_transfer(restore.transfer, partial(swaps.after_later_save, saved=item))
 
     async def _prepare_stop(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> TransferFacts:
         """Look for files that the stop would delete. That takes time, so the facts are then observed again."""

@@ -200,6 +200,14 @@ def left_aside(transfers: Iterable[StoredTransfer]) -> Iterator[tuple[StoredTran
         yield from ((stored, item) for item in unsaved_items(stored))
 
 
+def after_later_save(stored: StoredTransfer, saved: TransferItem) -> StoredTransfer:
+    """Note that a later backup has read back one of a restore's asides."""
+    return stored.with_items(
+        replace(item, saved=saved.saved, is_read_back=True) if item.aside == saved.aside else item
+        for item in stored.items
+    )
+
+
 def save_command(item: TransferItem) -> str:
     """The command that saves a volume's old data from its aside."""
     return f"skep volume backup {item.volume} --node {item.home} --wait"
