@@ -4,8 +4,10 @@ from functools import partial
 
 import pytest
 
+from skep.model.copy_marks import TRIAL_S
 from skep.model.transfers import Transfer, TransferKind, TransferRequest
 from tests.fakes.instances import Machine
+from tests.sim.controller import workers
 from tests.sim.data.transfer_run import recover
 from tests.sim.sets.application import DATA, RESTORE, UPLOADS
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
@@ -65,5 +67,22 @@ def test_each_backup_takes_the_data_of_another_restore() -> None:
             await transfer(app, TransferKind.BACKUP, volume, app.home(volume))
             assert volume not in unsaved(app)
         await app.check_services(is_restored=True)
+
+    run(test)
+
+
+@pytest.mark.guard
+def test_a_rollout_keeps_its_machine_until_it_is_saved() -> None:
+    async def test(app: FiveVolumes) -> None:
+        await restore_without_upload(app)
+        old, new = app.home(DATA), other_worker(app, DATA)
+        for volume in app.volumes:
+            await transfer(app, TransferKind.MOVE, volume, new)
+        await app.sim.apply(workers(2, Note="new"))
+        await app.sim.clock.sleep(2 * TRIAL_S)
+        assert old.id in app.sim.world.machines
+        for volume in app.volumes:
+            await transfer(app, TransferKind.BACKUP, volume, old)
+        await app.sim.until(lambda _: old.id not in app.sim.world.machines, TRIAL_S)
 
     run(test)

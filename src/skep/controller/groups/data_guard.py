@@ -125,7 +125,7 @@ class _Guarded:
         data = await pins.read(cluster, manager, volumes)
         for node in data.nodes:
             for volume in sorted(volumes.intersection(summary_of(node).fallbacks)):
-                if can_still_be_saved(pins.transfers.document(cluster, volume), node):
+                if can_still_be_saved(pins.transfers.document(cluster, volume), pins.transfers.unfinished(), node):
                     continue
                 if not needs_fallback(data, volume, self._guard.clock.wall_s()):
                     await change_mark(manager, node.id, volume, partial(released, marks_on(node)[volume]))

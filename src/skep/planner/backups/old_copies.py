@@ -107,9 +107,11 @@ def plan_view(transfer: Transfer) -> TransferPlanView:
     )
 
 
-def can_still_be_saved(document: StoredTransfers, node: Node) -> bool:
-    """Whether the node has an unsaved copy of the volume, and is not down."""
-    return node.state != "down" and any(copy.is_unsaved and copy.node_id == node.id for copy in document.old_copies)
+def can_still_be_saved(document: StoredTransfers, transfers: Iterable[StoredTransfer], node: Node) -> bool:
+    """Whether the node has an unsaved copy or aside of the volume, and is not down. `transfers` are unfinished."""
+    holders = {copy.node_id for copy in document.old_copies if copy.is_unsaved}
+    holders.update(item.home_id for _, item in swaps.left_aside(transfers) if item.volume == document.volume)
+    return node.state != "down" and node.id in holders
 
 
 # --- Machines that join again
