@@ -5,13 +5,14 @@ from functools import partial
 import pytest
 
 from skep.model.copy_marks import TRIAL_S
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
+from skep.planner.sets import steps
 from tests.fakes.instances import Machine
 from tests.sim.controller import workers
 from tests.sim.data.transfer_run import recover
 from tests.sim.sets.application import DATA, RESTORE, UPLOADS
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
-from tests.sim.sets.test_swaps import unsaved
+from tests.sim.sets.test_swaps import save_asides, unsaved
 
 pytestmark = pytest.mark.slow
 
@@ -84,5 +85,35 @@ def test_a_rollout_keeps_its_machine_until_it_is_saved() -> None:
         for volume in app.volumes:
             await transfer(app, TransferKind.BACKUP, volume, old)
         await app.sim.until(lambda _: old.id not in app.sim.world.machines, TRIAL_S)
+
+    run(test)
+
+
+def test_a_cancel_ends_its_upload_after_a_failed_start() -> None:
+    async def test(app: FiveVolumes) -> None:
+        await app.begin(RESTORE)
+        await app.reach("volumes:start")
+        app.sim.world.stop(app.home(DATA))
+        await app.reach("volumes:save")
+        await app.sim.clock.sleep(5)
+        await app.core.sets.cancel(app.name, "ann")
+        assert (await app.result(30)).state == "failed"
+        await recover(app)
+        await app.sim.clock.sleep(60)
+        await save_asides(app)
+
+    run(test)
+
+
+def test_a_cancel_that_comes_too_late_for_the_swap_spares_its_upload() -> None:
+    async def test(app: FiveVolumes) -> None:
+        app.restic.last_pass_s = 100.0
+        restore = await app.start(RESTORE, force=True)
+        await app.reach("volumes:pin")
+        cancelled = partial(steps.failed, error="cancelled by ann", state=TransferState.CANCELLED)
+        await app.core.sets.records.change_transfer(restore, cancelled)
+        ended = await app.result()
+        assert ended.warning == "it was too late to roll back: cancelled by ann"
+        assert ended.undo
 
     run(test)

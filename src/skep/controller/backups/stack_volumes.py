@@ -197,13 +197,26 @@ class StackVolumes:
         await self._change(cluster, stack, id, lambda now: replace(now, awaits_dumps=False, dumped_s=now_s))
 
     async def cancel(self, cluster: str, stack: str, id: str, error: str) -> None:
-        """Have the transfer take its way back, if it is active. Raises RefusedError if it is too late for a restore."""
+        """Have the transfer take its way back, if it is active. Raises RefusedError if it is too late for a restore.
+
+        The save after a swap goes on, since only its snapshots can undo that restore.
+        """
 
         def cancelled(stored: StoredTransfer) -> StoredTransfer:
-            if stored.outcome or not stored.transfer.is_active:
+            if stored.outcome or stored.saves_aside or not stored.transfer.is_active:
                 return stored
             if stored.transfer.kind is TransferKind.RESTORE and (why := steps.why_not_cancellable(stored)):
                 raise RefusedError(f"it is too late to cancel {subject_of(stored.transfer)}: {why}")
+            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+
+        await self._change(cluster, stack, id, cancelled)
+
+    async def cancel_save(self, cluster: str, stack: str, id: str, error: str) -> None:
+        """End the save after a swap, if it runs. The old data stays on its disk."""
+
+        def cancelled(stored: StoredTransfer) -> StoredTransfer:
+            if not stored.saves_aside:
+                return stored
             return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
 
         await self._change(cluster, stack, id, cancelled)

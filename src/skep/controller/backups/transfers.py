@@ -330,7 +330,7 @@ class Transfers:
             raise RefusedError(f"{subject_of(transfer)} has ended already")
 
         def cancelled(stored: StoredTransfer) -> StoredTransfer:
-            if stored.outcome:
+            if stored.outcome and not stored.saves_aside:
                 return stored
             if refusal := steps.why_not_cancellable(stored):
                 raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")

@@ -334,11 +334,17 @@ class StackTransfers:
     async def cancel(self, stack: str, who: str, why: str = "", id: str = "") -> StackTransfer:
         """Have a transfer roll back and clean up. It stays active until that is done.
 
-        Raises RefusedError if it has ended, or has gone too far to be cancelled.
+        After a swap, this only ends the save of the old data. Raises RefusedError if the transfer has ended, or has
+        gone too far to be cancelled.
         """
         self._observations.require_started()
         active = self.records.of(stack).active
         transfer = active if active and not id else await self.get(stack, id)
+        error = f"cancelled {attribution(who, why)}"
+        known = self.records.document(stack).named(transfer.id)
+        if known and (files := self._volume_transfer_of(known)) and files.saves_aside:
+            await self._volume_transfers.cancel_save(transfer.cluster, stack, known.owner, error)
+            return transfer
 
         def cancelled(stored: StoredStackTransfer) -> StoredStackTransfer:
             if not stored.transfer.is_active:
@@ -347,7 +353,7 @@ class StackTransfers:
                 return stored  # it is rolling back already
             if refusal := steps.why_not_cancellable(stored, self._volume_transfer_of(stored)):
                 raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")
-            return steps.failed(stored, f"cancelled {attribution(who, why)}", TransferState.CANCELLED)
+            return steps.failed(stored, error, TransferState.CANCELLED)
 
         stored = await self.records.change_transfer(transfer, cancelled)
         return stored.transfer if stored else transfer
