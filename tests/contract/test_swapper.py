@@ -138,6 +138,13 @@ async def test_a_clean_up_returns_the_folder_that_a_power_cut_has_left_aside(rea
 
 
 @pytest.mark.docker
+async def test_a_clean_up_keeps_an_aside_that_no_swap_has_filled(real):
+    real.write(f"{ASIDE_PREFIX}mail", "copied")
+    assert (await real.do(CLEAN)).kept == ("mail",)
+    assert real.all_rows() == {"data": "old", "mail": "old", f"{ASIDE_PREFIX}mail": "copied"}
+
+
+@pytest.mark.docker
 async def test_unusual_folders_are_refused(real):
     live = f"{FOLDER}/mail/_data"
     real.start(live)

@@ -242,7 +242,7 @@ class Pins:
     async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> VolumePresence:
         """Find out which nodes have the volume. This asks their own engines, since a manager sees only its own."""
         asked = [node for node in nodes if node.state != "down"]
-        answers = await asyncio.gather(*(self._volumes_of(cluster, node) for node in asked))
+        answers = await asyncio.gather(*(self.volumes_of(cluster, node) for node in asked))
         listed = {node.id: answer for node, answer in zip(asked, answers, strict=True) if isinstance(answer, dict)}
         return VolumePresence(
             has=frozenset(id for id, volumes in listed.items() if volume in volumes),
@@ -255,7 +255,7 @@ class Pins:
             remote=any(_is_remote(volumes[volume]) for volumes in listed.values() if volume in volumes),
         )
 
-    async def _volumes_of(self, cluster: str, node: Node) -> dict[str, Volume] | str:
+    async def volumes_of(self, cluster: str, node: Node) -> dict[str, Volume] | str:
         """The node's volumes by name, or else the error. That is empty if skep knows no way to the node."""
         try:
             async with asyncio.timeout(LOOK_S):

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 ASIDE_PREFIX = "skep-replaced-"
-"""The start of an aside's name. No sweep removes such a volume, since it may have the only copy of the old data."""
+"""The start of an aside's name. The ID of its restore follows, and then the name of the volume."""
 
 INCOMING_PREFIX = "skep-incoming-"
 """The start of the name of a volume into which a snapshot is restored for a swap."""

@@ -5,14 +5,17 @@ from functools import partial
 import pytest
 
 from skep.model.copy_marks import TRIAL_S
+from skep.model.swaps import ASIDE_PREFIX
 from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from skep.planner.sets import steps
 from tests.fakes.instances import Machine
 from tests.sim.controller import workers
+from tests.sim.data.test_older_stores import go_back
 from tests.sim.data.transfer_run import recover
+from tests.sim.recovery.test_restored_backups import backup
 from tests.sim.sets.application import DATA, RESTORE, UPLOADS
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
-from tests.sim.sets.test_swaps import save_asides, unsaved
+from tests.sim.sets.test_swaps import replaced, save_asides, unsaved
 
 pytestmark = pytest.mark.slow
 
@@ -115,5 +118,24 @@ def test_a_cancel_that_comes_too_late_for_the_swap_spares_its_upload() -> None:
         ended = await app.result()
         assert ended.warning == "it was too late to roll back: cancelled by ann"
         assert ended.undo
+
+    run(test)
+
+
+@pytest.mark.parametrize("step", ["wait", "start"])
+def test_a_store_that_has_lost_the_restore_finds_its_volumes(step: str) -> None:
+    async def test(app: FiveVolumes) -> None:
+        older = await backup(app.sim)
+        await app.begin(RESTORE)
+        await app.reach(f"volumes:{step}")
+        await app.sim.clock.sleep(0.5 if step == "start" else 0)
+        await go_back(app, older)
+        await app.sim.clock.sleep(120)
+        if step == "start":
+            assert unsaved(app).keys() == set(app.volumes)
+            assert all(name.startswith(ASIDE_PREFIX) for name in app.leftovers())
+            await save_asides(app)
+            assert replaced(app) == set(app.volumes)
+        await app.check_services(is_restored=step == "start")
 
     run(test)

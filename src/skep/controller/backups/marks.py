@@ -16,6 +16,7 @@ from skep.model.engine import ClusterKind
 from skep.model.restic import VOLUME_LABEL
 from skep.model.transfers import StoredTransfer, TransferKind
 from skep.planner.backups import marks
+from skep.planner.backups.records import mounted
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock
@@ -101,6 +102,24 @@ class Marks:
         transfers = [stored for document in documents for stored in document.transfers]
         for volume in volumes:
             await self.records.change(cluster, volume, partial(marks.with_marks, data=data, transfers=transfers))
+
+    async def adopt_swaps(self, cluster: str) -> bool:
+        """Store each swap that has left volumes on a node, and that no transfer names. Returns whether all responded.
+
+        Only the volumes of declared workloads count, because another skep may share the Swarm.
+        """
+        own = {volume for spec in await self._pins.declared(cluster) for volume in mounted(spec)}
+        async with self._jobs.manager(cluster) as manager:
+            nodes = await manager.nodes()
+        before = self.records.unfinished()  # one of them may remove its volumes right after the listing
+        listings = await asyncio.gather(*(self._pins.volumes_of(cluster, node) for node in nodes))
+        for node, volumes in zip(nodes, listings, strict=True):
+            names = () if isinstance(volumes, str) else volumes
+            for item in marks.forgotten_swaps(node, names, (*before, *self.records.unfinished())):
+                if item.volume in own:
+                    adopted = partial(marks.with_forgotten_swap, item=item, now_s=self._clock.wall_s())
+                    await self.records.change(cluster, item.volume, adopted)
+        return not any(isinstance(volumes, str) and volumes for volumes in listings)
 
     async def _adopt_orphans(self, cluster: str, jobs: Iterable[Mapping[str, str]], engine: str = "") -> None:
         """Store each job that no transfer names, so that the driver stops it. `jobs` has the labels of each."""

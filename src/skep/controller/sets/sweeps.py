@@ -2,6 +2,8 @@
 
 Such leftovers come from a request that reached Docker late, from a store that was restored from a backup, or from a
 node that was down at a transfer's own clean-up. `scratch.py` does the removal; this module decides when.
+
+A sweep also looks for the volumes of swaps that the store has lost. The clean-up of a restore then deals with them.
 """
 
 from collections.abc import Iterator
@@ -30,7 +32,7 @@ class _Sweep:
 
 
 class ScratchSweeper:
-    """Sweeps a Swarm after each stack transfer. A new leader also sweeps each Swarm whose stacks use backups.
+    """Sweeps a Swarm after each stack transfer. A new leader also sweeps each Swarm that uses backups.
 
     A cluster's task ends once it has been seen clean at a time when no late request can arrive any more.
     """
@@ -48,9 +50,11 @@ class ScratchSweeper:
         self._records.listeners.append(self._after_change)
 
     async def run(self) -> None:
-        """Start a sweep of each cluster that has a stack with a policy, or with past transfers."""
+        """Start a sweep of each cluster that has a stack or volume with a policy, or a stack with past transfers."""
         for stack in (await self._policies.stacks()).values():
             self._start(stack.cluster)
+        for volume in (await self._policies.all()).values():
+            self._start(volume.cluster)
         for record in self._records.all():
             self._after_change(record.stack)
 
@@ -85,7 +89,8 @@ class ScratchSweeper:
         began_s = self._clock.monotonic_s()
         is_clean = False
         with suppress(UnavailableError, NotReadyError):
-            is_clean = await self._scratch.sweep(sweep.cluster, self._is_unfinished)
+            has_no_scratch = await self._scratch.sweep(sweep.cluster, self._is_unfinished)
+            is_clean = await self._cluster_volumes.marks.adopt_swaps(sweep.cluster) and has_no_scratch
         if not is_clean:  # pause for a tenth of the time for which the cluster should have been clean
             overdue_s = began_s - sweep.late_until_s
             return min(PAUSE_MAX_S, max(PAUSE_MIN_S, overdue_s / 10))

@@ -7,6 +7,7 @@ half-written copy, or resume a restore over newer data.
 `model/copy_marks.py` defines the marks, and `controller/backups/marks.py` reads and writes them.
 """
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
@@ -18,6 +19,7 @@ from skep.model.runs import RUN_LABEL
 from skep.model.service_stop import is_stopped
 from skep.model.service_update import has_completed
 from skep.model.spec import WorkloadSpec
+from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
 from skep.model.transfers import (
     OldCopy,
     StoredJob,
@@ -39,6 +41,9 @@ WENT_BACK = "skep's state was lost, or restored from a backup, during this trans
 
 _COMPLETE = ("pinned", "undone")
 """The values of an item's `fill` with which the target's copy is whole. Otherwise it is "" (untouched) or "partial"."""
+
+_OF_SWAP = re.compile(f"(?:{ASIDE_PREFIX}|{INCOMING_PREFIX})([0-9a-f]{{10}})-(.+)")
+"""The name of an aside or a restored copy. It has the ID from `orders.owner_of`, and the name of the live volume."""
 
 
 def _stamp(transfer: Transfer) -> int:
@@ -236,6 +241,38 @@ def with_orphan(document: StoredTransfers, job: StoredJob, now_s: float, *, on_s
     )
     document = with_transfer(document, StoredTransfer(transfer, (TransferItem(job.volume),), on_swarm, spent=(job,)))
     return _damaged(document, "its engine") if job.step in RESTORES and not on_swarm else document
+
+
+def forgotten_swaps(node: Node, volumes: Iterable[str], known: Iterable[StoredTransfer]) -> list[TransferItem]:
+    """An item for each swap that has left something among the node's `volumes`, unless a `known` transfer has it."""
+    followed = {item.aside for stored in known for item in stored.items if item.home_id == node.id}
+    matches = filter(None, map(_OF_SWAP.fullmatch, volumes))
+    found = {f"{ASIDE_PREFIX}{match[1]}-{match[2]}": match[2] for match in matches}
+    items = (TransferItem(volume, node.id, node.name, must_save=True, aside=aside) for aside, volume in found.items())
+    return [item for item in items if item.aside not in followed]
+
+
+def with_forgotten_swap(document: StoredTransfers, item: TransferItem, now_s: float) -> StoredTransfers:
+    """Adopt one of the `forgotten_swaps` as an ended restore. Its clean-up keeps and reports any old data.
+
+    It counts as cancelled: it may have succeeded, and the problem of a failure would advise to repeat it.
+    """
+    transfer = Transfer(
+        f"{item.aside.removeprefix('skep-')}-{now_s:.0f}",
+        TransferKind.RESTORE,
+        item.volume,
+        document.cluster,
+        repository="",
+        state=TransferState.CANCELLED,
+        step=TransferStep.DONE,
+        volumes=(item.volume,),
+        target=item.home,
+        target_id=item.home_id,
+        created_s=now_s,
+        ended_s=now_s,
+        error=WENT_BACK,
+    )
+    return with_transfer(document, StoredTransfer(transfer, (item,), staged_on=(item.home_id,), is_swap=True))
 
 
 def last_writer(transfers: Iterable[StoredTransfer], cluster: str, volume: str, node_id: str) -> str:

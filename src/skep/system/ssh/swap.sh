@@ -135,9 +135,14 @@ remove_volume() {
   docker volume rm "$1" >/dev/null 2>&1 || held=$1
 }
 
+# An aside that was copied from another host has only its `_data`.
+has_other_data() {
+  [ -d "$aside/_data" ] && [ -n "$(ls -A "$aside/_data")" ]
+}
+
 clean() {
   case $source_name in "$INCOMING_PREFIX"*) remove_volume "$source_name" ;; esac
-  if has_old_data && [ "$may_discard" != yes ]; then
+  if { has_old_data || has_other_data; } && [ "$may_discard" != yes ]; then
     kept="$kept $volume"
     return
   fi
