@@ -24,7 +24,10 @@ from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 
 HEADROOM = 1.25
-"""The factor by which the free space must exceed the restored data. The live services write on."""
+"""The factor by which the free space must exceed the data that is written beside the live volumes.
+
+A dump grows, a load writes a journal, and the live services write on.
+"""
 
 RESERVE_BYTES = 256 * 2**20
 """The space that stays free in any case."""

@@ -36,6 +36,7 @@ from skep.planner.backups.host_folders import undecided_folders
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import LATE_WRITES, why_closed
 from skep.planner.backups.reports import ID_SHOWN
+from skep.planner.backups.swaps import HEADROOM
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.app_requests import next_image
 from skep.planner.sets.choice import sets_of
@@ -47,12 +48,6 @@ from skep.planner.sets.reports import describe_step, space_text
 from skep.planner.sets.steps import BACKUP, DRILL, proof_of, unloaded_dumps
 from skep.planner.volumes.pins import linked, unmet_constraints
 from skep.planner.volumes.sites import site_of
-
-HEADROOM = 1.25
-"""The factor by which free space must exceed the expected scratch data.
-
-A dump grows, a load writes a journal, and the live services write on.
-"""
 
 SMALL_DUMPS_BYTES = 100 * 10**6
 """Dumps up to this size share the time with the files. They reach the repository in seconds, even on a slow link."""
