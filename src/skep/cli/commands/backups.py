@@ -50,8 +50,9 @@ def restore(
     Restores the newest backup on the volume's node. If that node is lost, name another with --node. With --as, the
     data goes into a new volume, and no service is touched.
 
-    Replacing data needs --yes, or your answer on a terminal. skep first reads the backup, saves the
-    current data, and reads that back. If a damaged or read-only repository cannot save it, --no-save gives it up.
+    Replacing data needs --yes, or your answer on a terminal. skep reads the whole backup before it stops a service.
+    If there is room, it restores beside the live data, and stops the services only to swap the two. It saves the
+    replaced data to the repository. If a damaged or read-only repository cannot take that, --no-save gives it up.
 
     \b
     Examples:

@@ -1,7 +1,12 @@
 """Finds the volumes for which a transfer's step has work, and puts that work into as few jobs as possible.
 
 A node gets one job, a *batch*, for all its volumes. The batch also does the following steps, up to the first that needs
-a decision of the leader. So a restore that swaps has two jobs on each node, and any other has three:
+a decision of the leader. So a restore that swaps has two jobs on each node:
+
+1. While the services run: test the lock, and restore the wanted snapshots beside the live data.
+2. After the swap: save the old data, and read it back.
+
+A restore that writes in place has three:
 
 1. While the services run: test the lock, read the wanted snapshots, save drafts of the volumes, and read them back.
 2. After the stop: save the current data again, and read its changes back.
