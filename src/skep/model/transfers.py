@@ -37,7 +37,7 @@ class TransferState(StrEnum):
 
 
 class TransferStep(StrEnum):
-    """The steps of all kinds of transfers. `planner/backups/steps.py` gives their order."""
+    """The steps of all kinds of transfers. `planner/backups/transitions.py` gives their order."""
 
     QUEUED = "queued"
     """It is stored, and nothing has been done."""

@@ -28,7 +28,7 @@ from skep.model.transfers import (
     TransferRecord,
     TransferState,
 )
-from skep.planner.backups import freezes, orders, restic_output, stack_volumes, steps
+from skep.planner.backups import freezes, orders, restic_output, stack_volumes, steps, transitions
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.parents import parents_after
 from skep.planner.backups.restic_requests import JobInputs, container_body
@@ -146,7 +146,7 @@ class FrozenVolume:
             if step in ("freeze", "stop"):
                 expected = contents(self.folder)
             if step == cancel_at:
-                stored = steps.failed(stored, "cancelled", time.time(), TransferState.CANCELLED)
+                stored = transitions.failed(stored, "cancelled", time.time(), TransferState.CANCELLED)
             else:
                 stored = await self._advance(stored, full_reads)
         self.parents = parents_after(stored, stored.items[0], self.parents)
@@ -171,7 +171,7 @@ class FrozenVolume:
             if read_bytes >= PHOTO_BYTES:
                 full_reads.append(job.step)
         reports = {id: await self._act(order) for id, order in freezes.due_orders(stored).items()}
-        facts = steps.TransferFacts(time.time(), jobs=jobs, observed=OBSERVED, reports=reports)
+        facts = transitions.TransferFacts(time.time(), jobs=jobs, observed=OBSERVED, reports=reports)
         decision = steps.advance(stored, facts)
         assert isinstance(decision, StoredTransfer), decision
         return replace(decision, spent=())

@@ -7,7 +7,7 @@ import pytest
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents, StackService
 from skep.model.transfers import Dependant
-from skep.planner.backups import dependency_order, steps
+from skep.planner.backups import dependency_order, steps, transitions
 from skep.planner.backups.observation import VolumeUser
 from tests.planner.backups.test_steps import NOW_S, STOPPED, UP, at, seen
 
@@ -39,7 +39,7 @@ def test_a_dependant_starts_when_its_condition_is_met(
     need: Dependency, db: VolumeUser, waited_s: int, starts: bool
 ) -> None:
     turn = steps.advance(starting(need, waited_s), seen(db))
-    assert turn.queued == () if starts else turn == steps.Wait("waiting for db to be ready before starting web")
+    assert turn.queued == () if starts else turn == transitions.Wait("waiting for db to be ready before starting web")
 
 
 def test_a_dependency_that_never_gets_healthy_is_reported_and_passed() -> None:

@@ -14,7 +14,7 @@ from skep.model.transfers import (
     TransferKind,
     TransferRecord,
 )
-from skep.planner.backups import freezes, orders, stack_volumes, steps
+from skep.planner.backups import freezes, orders, stack_volumes, steps, transitions
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.parents import DAY_S
 from skep.planner.backups.records import with_progress
@@ -36,7 +36,7 @@ def back_up(parent=PARENT, faults=None, **fields):
     records = {"data": TransferRecord("main", "data", parents=(parent,))}
     stored = stack_volumes.new_transfer(replace(REQUEST, **fields), records, NOW_S)
     document = StoredTransfers("main", "data", parents=(parent,))
-    facts = steps.TransferFacts(NOW_S, observed=TransferObservation(nodes={"node": ""}))
+    facts = transitions.TransferFacts(NOW_S, observed=TransferObservation(nodes={"node": ""}))
     options = []
     while stored.transfer.is_active:
         document = with_progress(stored, stored.items[0], document)
@@ -49,7 +49,7 @@ def back_up(parent=PARENT, faults=None, **fields):
         due = freezes.due_orders(stored).items()
         reports = {id: faults.get(f"{order.action} {order.attempt}", VOUCHED) for id, order in due}
         decision = steps.advance(stored, replace(facts, jobs=jobs, reports=reports))
-        if isinstance(decision, steps.Wait):
+        if isinstance(decision, transitions.Wait):
             facts = replace(facts, now_s=facts.now_s + 30, idle_s=facts.now_s - stored.since_s)
         else:
             stored = decision

@@ -20,9 +20,10 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.planner.backups import orders, safeguards, steps
+from skep.planner.backups import orders, safeguards, steps, transitions
 from skep.planner.backups.observation import TransferObservation, VolumeUser
-from skep.planner.backups.steps import TransferFacts, Wait, advance
+from skep.planner.backups.steps import advance
+from skep.planner.backups.transitions import TransferFacts, Wait
 
 NOW_S = 10_000.0
 DATA, LOG = TransferItem("data", "A", "a", snapshot="old"), TransferItem("log", "A", "a", snapshot="old")
@@ -40,7 +41,7 @@ def at(kind: str, step: str, **fields: Any) -> StoredTransfer:
     target = fields.pop("target", {"backup": "", "restore": "a", "move": "b"}[kind])
     transfer = Transfer("t1", TransferKind(kind), "data", "prod", "offsite", step=TransferStep(step), message="working")
     transfer = replace(transfer, volumes=("data",), source="a", source_id="A", target=target, target_id=target.upper())
-    order = steps.steps_of(transfer.kind)
+    order = transitions.steps_of(transfer.kind)
     rest = order[order.index(transfer.step) + 1 :] if step in order else order
 
     def edited(part: Any) -> Any:
@@ -71,7 +72,7 @@ def snapshot(id: str) -> Snapshot:
     return Snapshot(id, "data", SnapshotKind.DRAFT, 50, size_bytes=7)
 
 
-def check(turn: steps.Decision, expected: Wait | dict[str, Any]) -> None:
+def check(turn: transitions.Decision, expected: Wait | dict[str, Any]) -> None:
     """Compare a wait, or the named fields of the next state. `nodes` are those of its jobs."""
     if isinstance(expected, Wait) or isinstance(turn, Wait):
         assert turn == expected
@@ -124,7 +125,7 @@ SUCCESSES = {
             "backup",
             "queued",
             due_s=1,
-            steps=steps.steps_of(TransferKind.BACKUP, item=TransferItem("", is_running=True)),
+            steps=transitions.steps_of(TransferKind.BACKUP, item=TransferItem("", is_running=True)),
         ),
         [
             ("running", "A", restic.Backup("data", read_all=True)),
@@ -149,7 +150,7 @@ SUCCESSES = {
         {"fill": "pinned", "saved_snapshot": "save"},
     ),
     "restore without a way back": (
-        at("restore", "queued", must_save=True, steps=steps.steps_of(TransferKind.RESTORE, saves=False)),
+        at("restore", "queued", must_save=True, steps=transitions.steps_of(TransferKind.RESTORE, saves=False)),
         [
             ("running", "A", restic.Read("old")),
             ("stopped", "A", restic.Restore("data", "old", "data", read_all=True)),
@@ -445,8 +446,8 @@ def test_jobs_start_when_their_volume_and_repository_are_free(stored, facts, exp
 )
 def test_no_container_is_replaced_before_a_look_at_its_files(stored) -> None:
     assert steps.advance(stored, seen(stop_check=None)) is steps.PREPARE_STOP
-    check(steps.advance(stored, seen(stop_check=steps.StopCheck("no"))), {"error": "no", "is_halted": False})
-    warned = steps.advance(stored, seen(stop_check=steps.StopCheck(warning="unseen")))
+    check(steps.advance(stored, seen(stop_check=transitions.StopCheck("no"))), {"error": "no", "is_halted": False})
+    warned = steps.advance(stored, seen(stop_check=transitions.StopCheck(warning="unseen")))
     check(warned, {"step": stored.steps[0], "warning": "unseen"})
 
 
@@ -606,16 +607,16 @@ def test_services_must_stay_up_on_a_new_copy(stored, facts, expected) -> None:
     ],
 )
 def test_a_complete_copy_cannot_be_cancelled(kind: str, step: str, why: str) -> None:
-    assert steps.why_not_cancellable(at(kind, step)) == why
+    assert transitions.why_not_cancellable(at(kind, step)) == why
 
 
 def test_a_cancelled_backup_is_not_confirmed() -> None:
-    cancelled = steps.failed(starting("backup"), "by ann", NOW_S, TransferState.CANCELLED)
+    cancelled = transitions.failed(starting("backup"), "by ann", NOW_S, TransferState.CANCELLED)
     check(advance(cancelled, seen()), {"state": "cancelled", "error": "by ann", "is_confirmed": False})
 
 
 def test_an_abandoned_transfer_only_gives_up_its_jobs_and_its_stop() -> None:
-    stored = steps.abandoned(COPYING, "no luck", NOW_S)
+    stored = transitions.abandoned(COPYING, "no luck", NOW_S)
     check(stored, ERROR | {"step": "done", "failed_step": "backup", "is_halted": False, "ended_s": 10_000})
     assert (stored.jobs, stored.spent) == ((), COPYING.jobs)
 

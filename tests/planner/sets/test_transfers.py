@@ -22,7 +22,7 @@ from skep.model.transfers import (
     TransferKind,
     TransferState,
 )
-from skep.planner.backups.steps import STALL_S, Wait
+from skep.planner.backups.transitions import STALL_S, Wait
 from skep.planner.sets.plans import SHORT_LOAD_BYTES, image_changes, may_prepare_beside_loads
 from skep.planner.sets.records import KEPT, with_change, with_transfer
 from skep.planner.sets.steps import BACKUP, DRILL, RESTORE, StackTransferFacts, advance, failed, holds_deploys, proof_of

@@ -10,7 +10,7 @@ from skep.model.restic import Backup, BatchPlace, Order
 from skep.model.transfers import TransferKind, TransferState
 from skep.planner.backups.restic_batches import SLOTS_MAX
 from skep.planner.backups.restic_requests import JobInputs, service_body
-from skep.planner.backups.steps import STALL_S
+from skep.planner.backups.transitions import STALL_S
 from tests.fakes.restic import REPOSITORY
 from tests.sim.data.backed_up import with_repository
 from tests.sim.loop import SimClock, run

@@ -8,7 +8,7 @@ from skep.model.restic import Backup, Order
 from skep.model.transfers import TransferKind, TransferStep
 from skep.planner.backups import orders, steps
 from skep.planner.backups.orders import order_of
-from skep.planner.backups.steps import steps_of
+from skep.planner.backups.transitions import steps_of
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import BACKUP, FAULTS, MOVE, RESTORE, Shop, check_end, recover, suffer, with_shop
 

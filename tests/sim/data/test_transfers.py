@@ -15,7 +15,7 @@ from skep.model.spec import Key
 from skep.model.transfers import TransferRequest, TransferStep
 from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest, VolumeView
-from skep.planner.backups.steps import STALL_S
+from skep.planner.backups.transitions import STALL_S
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import SECRET, STALE_S, Content, SimLock
 from tests.sim.controller import workers

@@ -9,7 +9,7 @@ from skep.model.restic import Cause
 from skep.model.sets import StackTransferKind
 from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.volume_views import VolumeRequest
-from skep.planner.backups.steps import STALL_S
+from skep.planner.backups.transitions import STALL_S
 from tests.fakes.restic import STALE_S, TICK_S, SimLock
 from tests.sim.data.test_older_stores import go_back
 from tests.sim.recovery.test_restored_backups import Copy, backup, either_copy

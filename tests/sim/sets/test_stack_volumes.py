@@ -23,7 +23,7 @@ from skep.model.views import Caller
 from skep.model.volume_views import VolumeRequest
 from skep.planner.backups import dependency_order
 from skep.planner.backups.reports import undo_commands
-from skep.planner.backups.steps import STALL_S
+from skep.planner.backups.transitions import STALL_S
 from tests.fakes.instances import Machine
 from tests.sim.data.test_older_stores import go_back
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop

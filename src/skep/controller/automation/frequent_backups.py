@@ -18,7 +18,7 @@ from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.steps import WAIT_S
+from skep.planner.backups.transitions import WAIT_S
 from skep.planner.sets import frequent
 from skep.planner.sets.records import undrilled_set
 from skep.ports import Clock

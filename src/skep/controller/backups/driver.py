@@ -23,11 +23,11 @@ from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.restic import JobState
 from skep.model.spec import Key, Kind
 from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
-from skep.planner.backups import batches, orders, steps, swaps
+from skep.planner.backups import batches, orders, steps, swaps, transitions
 from skep.planner.backups.progress import Count, StepCounts, counted, sum_of
 from skep.planner.backups.records import with_progress
 from skep.planner.backups.reports import end_event
-from skep.planner.backups.steps import TransferFacts, Wait
+from skep.planner.backups.transitions import TransferFacts, Wait
 from skep.ports import Clock
 from skep.system.logs import log
 
@@ -89,7 +89,7 @@ class TransferDriver:
         self._records.is_leading = True
 
     async def _abandon(self, transfer: Transfer, why: str) -> None:
-        await self._records.change_transfer(transfer, lambda now: steps.abandoned(now, why, self._clock.wall_s()))
+        await self._records.change_transfer(transfer, lambda now: transitions.abandoned(now, why, self._clock.wall_s()))
 
     async def run(self) -> None:
         """Start the tasks of the loaded transfers. Later ones get theirs when they are stored."""
@@ -118,7 +118,7 @@ class TransferDriver:
             return None
         stage = (stored.transfer.step, stored.transfer.state, stored.attempt, stored.serial, stored.jobs)
         work.begin_pass(stored, stage)
-        async with asyncio.timeout(steps.STALL_S):
+        async with asyncio.timeout(transitions.STALL_S):
             await work.kills.follow(stored)
             await self._take_pass(stored, work)
         return work.pause_s(is_outage=steps.keeps_services_down(stored))
@@ -309,7 +309,7 @@ class TransferDriver:
         if not await self._has_cluster(transfer):
             return None
         is_harmless = not writes and not transfer.is_active
-        is_overdue = is_harmless and self._clock.wall_s() - transfer.ended_s > steps.END_S
+        is_overdue = is_harmless and self._clock.wall_s() - transfer.ended_s > transitions.END_S
         try:
             if work.is_doubted(job.name):
                 # A job that exists and has ended for good keeps its name taken, so a late request can do nothing.

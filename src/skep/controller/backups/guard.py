@@ -25,7 +25,7 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Record
 from skep.model.volumes import is_local
 from skep.planner.backups.records import Halt, halt_of, run_hold
-from skep.planner.backups.steps import expired
+from skep.planner.backups.transitions import expired
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of
 

@@ -21,7 +21,7 @@ from skep.model.transfers import (
     TransferRecord,
     TransferState,
 )
-from skep.planner.backups import plans, stack_volumes, steps
+from skep.planner.backups import plans, stack_volumes, transitions
 from skep.planner.backups.expected_stops import stop_warnings
 from skep.planner.backups.observation import stopped_services
 from skep.planner.backups.records import with_transfer
@@ -205,9 +205,9 @@ class StackVolumes:
         def cancelled(stored: StoredTransfer) -> StoredTransfer:
             if stored.outcome or stored.saves_aside or not stored.transfer.is_active:
                 return stored
-            if stored.transfer.kind is TransferKind.RESTORE and (why := steps.why_not_cancellable(stored)):
+            if stored.transfer.kind is TransferKind.RESTORE and (why := transitions.why_not_cancellable(stored)):
                 raise RefusedError(f"it is too late to cancel {subject_of(stored.transfer)}: {why}")
-            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+            return transitions.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
 
         await self._change(cluster, stack, id, cancelled)
 
@@ -217,7 +217,7 @@ class StackVolumes:
         def cancelled(stored: StoredTransfer) -> StoredTransfer:
             if not stored.saves_aside:
                 return stored
-            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+            return transitions.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
 
         await self._change(cluster, stack, id, cancelled)
 

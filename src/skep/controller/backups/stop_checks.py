@@ -16,7 +16,7 @@ from skep.model.errors import RefusedError, StopDeletesDataError
 from skep.model.transfers import StoredTransfer, TransferKind, TransferStep
 from skep.model.unsaved import Fill, FillState
 from skep.planner.backups.observation import TransferObservation
-from skep.planner.backups.steps import StopCheck
+from skep.planner.backups.transitions import StopCheck
 from skep.planner.unsaved import texts
 
 

@@ -29,7 +29,7 @@ from skep.model.transfers import (
     VolumeHistoryView,
 )
 from skep.model.volumes import is_local
-from skep.planner.backups import database_files, old_copies, plans, safeguards, steps
+from skep.planner.backups import database_files, old_copies, plans, safeguards, transitions
 from skep.planner.backups.choices import needs_choice
 from skep.planner.backups.expected_stops import stop_warnings
 from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied, stop_refusal
@@ -332,10 +332,10 @@ class Transfers:
         def cancelled(stored: StoredTransfer) -> StoredTransfer:
             if stored.outcome and not stored.saves_aside:
                 return stored
-            if refusal := steps.why_not_cancellable(stored):
+            if refusal := transitions.why_not_cancellable(stored):
                 raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")
             error = f"cancelled {attribution(who, why)}"
-            return steps.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
+            return transitions.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
 
         stored = await self.records.change_transfer(transfer, cancelled)
         return stored.transfer if stored else transfer

@@ -30,7 +30,7 @@ from skep.model.restic import Cause, JobFailure, JobState, Order
 from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
 from skep.model.spec import Key, Kind
 from skep.model.transfers import TransferState
-from skep.planner.backups.steps import STALL_S, Wait
+from skep.planner.backups.transitions import STALL_S, Wait
 from skep.planner.sets import frequent, graphs, steps
 from skep.planner.sets.dumps_only import NothingToSaveError
 from skep.planner.sets.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name

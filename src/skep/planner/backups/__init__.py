@@ -22,6 +22,7 @@ a *batch* is one job with several orders.
 - A crash is safe because each state is stored before anything is done for it, and every action can be repeated.
 
 Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, and `observation.py` its inputs.
+`job_steps.py` decides the steps that run restic, and `transitions.py` leads from step to step and onto the way back.
 
 - `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
 - `orders.py` describes the work of a step, and `batches.py` puts it into jobs.

@@ -12,7 +12,7 @@ A restore that writes in place has three:
 2. After the stop: save the current data again, and read its changes back.
 3. Once the IDs of those snapshots are stored, and the volumes are marked as partial: write the volumes.
 
-`steps.py` still takes the outcomes step by step and volume by volume, with its checks before each. Only steps that
+`job_steps.py` still takes the outcomes step by step and volume by volume, with its checks before each. Only steps that
 write no live volume run ahead, so their work can be dropped at any time. `restic_batches.py` has the script of a batch.
 """
 

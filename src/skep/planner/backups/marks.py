@@ -33,7 +33,7 @@ from skep.model.transfers import (
 )
 from skep.planner.backups.orders import RESTORES
 from skep.planner.backups.records import mounted, with_old_copy, with_transfer, without_old_copy
-from skep.planner.backups.steps import abandoned
+from skep.planner.backups.transitions import abandoned
 from skep.planner.volumes.sites import SwarmData, site_of
 
 WENT_BACK = "skep's state was lost, or restored from a backup, during this transfer"

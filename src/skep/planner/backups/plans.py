@@ -62,7 +62,7 @@ from skep.planner.backups.policy_checks import why_unsuited
 from skep.planner.backups.records import awaits_dump_text, mounted
 from skep.planner.backups.reports import ID_SHOWN, describe_step, last_scheduled_notes, noun_and_name, subject_of
 from skep.planner.backups.safeguards import is_worth_saving, unmanaged_refusal, writes_live_copy
-from skep.planner.backups.steps import steps_of
+from skep.planner.backups.transitions import steps_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volumes import changes

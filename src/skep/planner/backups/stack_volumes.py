@@ -33,8 +33,8 @@ from skep.planner.backups.observation import TransferObservation, given_up, guar
 from skep.planner.backups.parents import with_parent
 from skep.planner.backups.reports import ID_SHOWN, describe_step
 from skep.planner.backups.safeguards import needs_saving
-from skep.planner.backups.steps import steps_of
 from skep.planner.backups.targets import after_move
+from skep.planner.backups.transitions import steps_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node
 from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked

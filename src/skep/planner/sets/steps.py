@@ -29,10 +29,10 @@ from skep.model.sets import (
     StoredStep,
 )
 from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
-from skep.planner.backups import steps as volume_steps
+from skep.planner.backups import transitions
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands
-from skep.planner.backups.steps import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
+from skep.planner.backups.transitions import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.sets import frequent, head_starts
 from skep.planner.sets.app_outcomes import shortened
 from skep.planner.sets.dumps_only import why_given_up
@@ -391,7 +391,7 @@ def why_not_cancellable(stored: StoredStackTransfer, volume_transfer: StoredTran
     if stored.has_begun(StackStep.SEAL) and not is_repeating_seal:
         return "its backup is complete"
     if stored.transfer.kind is RESTORE and volume_transfer and not volume_transfer.outcome:
-        return volume_steps.why_not_cancellable(volume_transfer)
+        return transitions.why_not_cancellable(volume_transfer)
     return ""
 
 
