@@ -75,9 +75,9 @@ async def test_only_a_prompt_restore_of_a_named_set_takes_its_plans_listing(app:
         return count
 
     await app.open()
-    assert await jobs_of_start(0, names_set=True) == 2  # it still measures on both nodes
+    assert await jobs_of_start(0, names_set=True) == 0
     assert await jobs_of_start(FRESH_S, names_set=True) == 3
-    assert await jobs_of_start(0, names_set=False) == 3
+    assert await jobs_of_start(0, names_set=False) == 1  # it lists again, and takes the measurements
 
 
 @with_application
