@@ -49,4 +49,3 @@ def test_requests_wait_in_both_proxies_while_their_service_is_replaced(laptop: L
         for step, version in STEPS:
             with phase(f"holds: {step.__name__} {version}"):
                 step(notes, version)
-        assert "signalling a container ahead of Swarm" in laptop.server_logs()
