@@ -244,6 +244,7 @@ class FrontDouble:
         self.clusters, self.lifecycle = _Clusters(self), SimpleNamespace(plan=self.of_verb, carry_out=self.carry_out)
         self.previous_logs = SimpleNamespace(open=self.open_previous)
         self.downloads = SimpleNamespace()
+        self.rescues = SimpleNamespace()
         self.forwards = SimpleNamespace()
         self.runs = self.run_logs = self.schedules = self.service_changes = self.deliveries = SimpleNamespace()
 

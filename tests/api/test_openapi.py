@@ -46,6 +46,7 @@ OPAQUE |= {"/v1/stacks/{name}/deploy", "/v1/stacks/{name}/plan"}
 OPAQUE |= {"/v1/workloads/{name}/runs", "/v1/workloads/{name}/runs/plan"}  # nor whether words are a command
 OPAQUE |= {"/v1/volumes/{name}/restore", "/v1/volumes/{name}/restore/plan"}  # a time and a snapshot exclude each other
 OPAQUE |= {f"/v1/stacks/{{name}}/{verb}{end}" for verb in ("restore", "drill") for end in ("", "/plan")}  # or a set
+OPAQUE |= {f"/v1/stacks/{{name}}/rescue{end}" for end in ("", "/plan")}
 OPAQUE |= {f"/v1/clusters/{{name}}/maintenance{end}" for end in ("", "/plan")}  # needs a command or a reboot
 OPAQUE |= {f"/v1/installation/repositories{end}" for end in ("", "/plan")}  # its secrets must be Base64
 OPAQUE |= {"/v1/source/plan"}  # git's rules decide what names a branch

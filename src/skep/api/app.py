@@ -43,6 +43,7 @@ from skep.api.routes.metrics import metrics_router
 from skep.api.routes.objects import changing_router, reading_router
 from skep.api.routes.overview import overview_router
 from skep.api.routes.receivers import receivers_router
+from skep.api.routes.rescues import rescues_router
 from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
@@ -123,6 +124,7 @@ def _routers(
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/stacks", sets_router(plane.sets)
+    yield "/v1/stacks", rescues_router(plane.rescues)
     yield "/v1/stacks", downloads_router(plane.downloads)
     yield "/v1/build-records", build_records_router(plane.builds, plane.deliveries)
     yield "/v1/deliveries", deliveries_router(plane.deliveries)

@@ -65,9 +65,8 @@ def stale_age_s(headers: Mapping[str, str]) -> float | None:
 def _takes_long(path: str) -> bool:
     """Whether a healthy server may need minutes: for a long poll, a build, a recovery, or jobs on nodes."""
     return bool(
-        re.match(
-            r"/v1/(images/|volumes/|installation/(repositories|rebuild)|stacks/[^/]+/(backup|restore|drill))", path
-        )
+        re.match(r"/v1/(images/|volumes/|installation/(repositories|rebuild))", path)
+        or re.match(r"/v1/stacks/[^/]+/(backup|restore|rescue|drill)", path)
         or path.endswith(("/recover", "/doctor", "/clean", "/builds/save"))
         or "wait_s=" in path
     )

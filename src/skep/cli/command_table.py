@@ -447,12 +447,13 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         completes="stack",
         help="Read this stack's backups.",
     )
+    as_name = option("as_name", "--as", metavar="NAME", convert=given_name, help="Restore into a new, closed copy.")
     awaited = argument("awaited", metavar="backup|restore|drill|ID", convert=given_name)
     changes = (WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     rows = {
         "backup": (to, switch("confirmed", "--yes", help="Go ahead even if a dump may not fit on its node."), *changes),
         "backups": (source, ALL_RUNS, OUTPUT),
-        "restore": (SERVICES, at, other, spare, source, *REPLACES, IGNORE_SPACE, *changes),
+        "restore": (SERVICES, at, as_name, other, spare, source, *REPLACES, IGNORE_SPACE, *changes),
         "drill": (at, _node_option("Run the drill on this node."), source, IGNORE_SPACE, *changes),
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,

@@ -308,6 +308,7 @@ class DescriptionView(TypedDict):
     imageCommit: str
     deploy: DeployView | None
     isLeftJob: bool
+    sandbox: SandboxView | None
     volumes: list[VolumeView]
 
 class DiskSummary(TypedDict):
@@ -679,7 +680,8 @@ class KeyView(TypedDict):
     `commit` is the full ID of the source's commit whose version a stack has now, or empty.
     `imageCommit` is the start of the commit from which skep has built `image`, or empty. `+uncommitted` follows it if
     the source had such changes. A stack has those of all its builds, with commas between them.
-    `isLeftJob`: it is an unfinished job that a rollback of its stack has kept. Only a deploy runs it again."""
+    `isLeftJob`: it is an unfinished job that a rollback of its stack has kept. Only a deploy runs it again.
+    `sandbox` is null unless it is a sandbox, or a service of one. Its troubles are no problems of the site."""
 
     key: str
     kind: str
@@ -716,6 +718,7 @@ class KeyView(TypedDict):
     imageCommit: str
     deploy: DeployView | None
     isLeftJob: bool
+    sandbox: SandboxView | None
 
 class LeaderView(TypedDict):
     """The leadership, as the responding `server` sees it.
@@ -1440,6 +1443,12 @@ class RunPlanView(TypedDict):
 
 RunState: TypeAlias = Literal["starting", "running", "succeeded", "failed", "cancelled", "missed", "skipped"]
 
+class SandboxView(TypedDict):
+    """A closed copy `of` another stack. `createdSeconds` is a wall time."""
+
+    of: str
+    createdSeconds: float
+
 class ScheduleView(TypedDict):
     """The schedule of a workload. `overlap` is skip, allow or replace.
 
@@ -1494,7 +1503,8 @@ class ServiceSummary(TypedDict):
     `stack` names the stack that it belongs to, if any. `build`, `previousBuild` and `imageCommit` are as in KeyView.
     `stopped` says who stopped it and why, or is empty. `schedule` and `url` are null unless it has one.
     `cpusLimit` in cores and `memoryLimit` in bytes apply to each replica of the newest release. 0 is no limit.
-    It is `stale` while its replicas cannot be listed. `ready` is then no current count."""
+    It is `stale` while its replicas cannot be listed. `ready` is then no current count.
+    `inSandbox`: its stack is a sandbox, so it does not count in the state of the site."""
 
     id: str
     cluster: str
@@ -1514,6 +1524,7 @@ class ServiceSummary(TypedDict):
     memoryLimit: int
     stale: bool
     imageCommit: str
+    inSandbox: bool
 
 class ServiceUse(TypedDict):
     """The cores and bytes that the service `id` uses: in total, and as the most of any one replica.
@@ -1786,10 +1797,11 @@ class StackServiceView(TypedDict):
 StackStep: TypeAlias = Literal["queued", "dump", "fetch", "copy", "load", "verify", "finish", "prepare", "volumes", "init", "save", "seal", "builds", "abort", "clean", "done"]
 
 class StackSummary(TypedDict):
-    """A stack. `id` is its name. `commit` is as in KeyView."""
+    """A stack. `id` is its name. `commit` and `sandbox` are as in KeyView."""
 
     id: str
     commit: str
+    sandbox: SandboxView | None
 
 class StackTotalsView(TypedDict):
     """The number of services with each change. `restarted` services replace `restarts` replicas in all."""

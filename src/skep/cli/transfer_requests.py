@@ -104,16 +104,16 @@ class TransferRequests(ABC, Generic[SomeTransfer, SomePlan]):
         if asks:
             ask()
             body |= {"force": has_losses}
-        if kind == "restore" and (asks or (always_asks and self.form == "table")):
+        if plan["kind"] == "restore" and (asks or (always_asks and self.form == "table")):
             body |= self.planned_source(plan)
         started: SomeTransfer = self.client.post(self.path(kind), body, ASK_S)
         if wait or started["state"] == "skipped":
-            self._report(self._follow(started, timeout_s))
+            self._report(self.follow(started, timeout_s))
         else:
-            emit(started, self.form, lambda: [plain(f"Started {title(started)}. {self._how_to_wait(started)}")])
+            emit(started, self.form, lambda: [plain(f"Started {title(started)}. {self.how_to_wait(started)}")])
 
     def wait(self, transfer_id: str | None, timeout_s: float) -> None:
-        self._report(self._follow(self._find(transfer_id), timeout_s))
+        self._report(self.follow(self._find(transfer_id), timeout_s))
 
     def cancel(self, why: str, dry_run: bool, wait: bool, timeout_s: float) -> None:
         found = self._find(None)
@@ -129,7 +129,7 @@ class TransferRequests(ABC, Generic[SomeTransfer, SomePlan]):
             text = f"Cancelling {title(found)}. Run `{self.list_command()}` to see when it has ended."
             emit(found, self.form, lambda: [plain(text)])
             return
-        ended = self._follow(found, timeout_s)
+        ended = self.follow(found, timeout_s)
         is_cancelled = ended["state"] == "cancelled"
         result = [plain(f"Cancelled {title(ended)}.")] if is_cancelled else []
         emit(ended, self.form, lambda: [*_warnings(ended), *result])
@@ -160,10 +160,10 @@ class TransferRequests(ABC, Generic[SomeTransfer, SomePlan]):
         found: SomeTransfer = self.client.get(self.path(f"transfers/{quoted(transfer_id or 'latest')}{query}"))
         return found
 
-    def _follow(self, transfer: SomeTransfer, timeout_s: float) -> SomeTransfer:
-        return until_ended(self.client, transfer, timeout_s, self._how_to_wait(transfer))
+    def follow(self, transfer: SomeTransfer, timeout_s: float) -> SomeTransfer:
+        return until_ended(self.client, transfer, timeout_s, self.how_to_wait(transfer))
 
-    def _how_to_wait(self, transfer: SomeTransfer) -> str:
+    def how_to_wait(self, transfer: SomeTransfer) -> str:
         _, name = subject(transfer)
         return f"For its result, run: {self.command('wait', name, transfer['id'])}"
 

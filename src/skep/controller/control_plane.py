@@ -16,6 +16,7 @@ from skep.controller.features.wiring import build_features
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
 from skep.controller.repository.records import RecordRepository
+from skep.controller.sandboxes.rescues import Rescues
 from skep.controller.sets.ages import BackupAgeReader
 from skep.controller.sets.downloads import Downloads
 from skep.model.errors import RefusedError
@@ -108,6 +109,10 @@ class ControlPlane:
     @property
     def downloads(self) -> Downloads:
         return self._features.sets.downloads
+
+    @property
+    def rescues(self) -> Rescues:
+        return self._features.sandboxes.rescues
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""

@@ -31,6 +31,11 @@ def list_at(value: Json, *path: str) -> Sequence[Json]:
     return found if isinstance(found, Sequence) and not isinstance(found, str) else ()
 
 
+def without(fields: JsonObject, *names: str) -> dict[str, Json]:
+    """The object without these keys."""
+    return {name: value for name, value in fields.items() if name not in names}
+
+
 def map_strings(value: Json, change: Callable[[str], str]) -> Json:
     """Apply `change` to every string in a value, except the keys of objects."""
     if isinstance(value, str):

@@ -7,6 +7,7 @@ OpenAPI descriptions, so they use the JSON field names.
 from dataclasses import dataclass
 from enum import StrEnum
 
+from skep.model.sandboxes import SandboxView
 from skep.model.schedules import ScheduleView
 from skep.model.urls import UrlView
 from skep.model.views import UnmanagedStackView
@@ -213,6 +214,7 @@ class ServiceSummary:
     `stopped` says who stopped it and why, or is empty. `schedule` and `url` are null unless it has one.
     `cpusLimit` in cores and `memoryLimit` in bytes apply to each replica of the newest release. 0 is no limit.
     It is `stale` while its replicas cannot be listed. `ready` is then no current count.
+    `inSandbox`: its stack is a sandbox, so it does not count in the state of the site.
     """
 
     id: str
@@ -233,14 +235,16 @@ class ServiceSummary:
     memory_limit: int = 0
     stale: bool = False
     image_commit: str = ""
+    in_sandbox: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class StackSummary:
-    """A stack. `id` is its name. `commit` is as in KeyView."""
+    """A stack. `id` is its name. `commit` and `sandbox` are as in KeyView."""
 
     id: str
     commit: str = ""
+    sandbox: SandboxView | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,6 +71,8 @@ class RiskKind(Enum):
     """A user must choose the container whose database a new volume gets. No consent takes the place of that."""
     FILLED_MOUNT_DROPPED = auto()
     """A service loses the volume into which its files have just moved."""
+    RESCUE_DELETED = auto()
+    """A rescue is removed, with its volumes."""
     SECOND_WRITER = auto()
     """Two containers would write a database's files at the same time."""
     BROKER_RENAMED = auto()
@@ -103,7 +105,7 @@ class Risk:
     @property
     def deletes_data(self) -> bool:
         """Whether the change itself may delete data. The other risks leave it in an old volume, or in a backup."""
-        return self.kind in (RiskKind.FILES_LOST, RiskKind.FILES_UNSEEN)
+        return self.kind in (RiskKind.FILES_LOST, RiskKind.FILES_UNSEEN, RiskKind.RESCUE_DELETED)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from skep.model.databases import Database
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.json import JsonObject, object_at
 from skep.model.runs import TIMEOUT_S
+from skep.model.sandboxes import Sandbox
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"
 """The stack's name. `docker stack` and Portainer find a stack's objects by this label."""
@@ -196,6 +197,7 @@ class StackContents:
 
     defaults: those that the files were read with. They enter no Engine API request and no fingerprint.
     backup_off: the files say `backup: false`, so admission implies no policy.
+    sandbox: set if the stack is a closed copy of another.
     """
 
     services: tuple[StackService, ...] = ()
@@ -205,6 +207,7 @@ class StackContents:
     backup: StackPolicy | None = None
     defaults: Defaults = OLD_DEFAULTS
     backup_off: bool = False
+    sandbox: Sandbox | None = None
 
     @property
     def policies(self) -> dict[str, BackupPolicy]:

@@ -190,6 +190,11 @@ def restore_stack(
     )
 
 
+def remove_rescue(name: str) -> str:
+    """Remove a rescue with its data."""
+    return f"skep stack rm {name} --accept-loss {name} --wait"
+
+
 def restore_volume(
     volume: str,
     *,

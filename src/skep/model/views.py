@@ -10,6 +10,7 @@ from typing import Literal
 from skep.model.nodes import DrainMove
 from skep.model.remarks import Remarked
 from skep.model.risks import Road, Sender
+from skep.model.sandboxes import SandboxView
 from skep.model.schedules import ScheduleView
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -108,6 +109,7 @@ class KeyView:
     `imageCommit` is the start of the commit from which skep has built `image`, or empty. `+uncommitted` follows it if
     the source had such changes. A stack has those of all its builds, with commas between them.
     `isLeftJob`: it is an unfinished job that a rollback of its stack has kept. Only a deploy runs it again.
+    `sandbox` is null unless it is a sandbox, or a service of one. Its troubles are no problems of the site.
     """
 
     key: str
@@ -145,6 +147,7 @@ class KeyView:
     image_commit: str = ""
     deploy: DeployView | None = None
     is_left_job: bool = False
+    sandbox: SandboxView | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from skep.model.defaults import DEFAULTS, DefaultsName
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.runs import TIMEOUT_S
+from skep.model.sandboxes import Sandbox
 from skep.model.spec import StackSpec
 from skep.model.stack import (
     NAMESPACE_LABEL,
@@ -140,6 +141,12 @@ class DataPart(Properties):
         return StackData(name, json.loads(self.spec), content, self.digest, self.deployed_as)
 
 
+class SandboxPart(Properties):
+    """The mark of a stack that is a closed copy of another."""
+
+    of: Name
+
+
 class StackDocument(Properties):
     """A stack in a request or in the store."""
 
@@ -156,6 +163,7 @@ class StackDocument(Properties):
     backup: StackBackupPart | None = None
     defaults: DefaultsName = ""
     backup_off: bool = False
+    sandbox: SandboxPart | None = None
 
     def spec(self) -> StackSpec:
         contents = StackContents(
@@ -166,6 +174,7 @@ class StackDocument(Properties):
             backup=self.backup.spec() if self.backup else None,
             defaults=DEFAULTS[self.defaults],
             backup_off=self.backup_off,
+            sandbox=Sandbox(self.sandbox.of) if self.sandbox else None,
         )
         return StackSpec(
             self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image

@@ -52,26 +52,26 @@ class User:
         return self.folder.parent / name
 
     def deploy(self, name: str, stack: dict[str, Any]) -> None:
-        """Deploy a stack whose only secret is `db-password`, and wait until it is ready."""
+        """Deploy a stack whose only volume is `data`, with the secret `db-password`, and wait until it is ready."""
         for service in stack["services"].values():
             service["deploy"] = {"endpoint_mode": "dnsrr"}
         file = self.folder / f"{name}.json"
-        file.write_text(json.dumps(stack | {"secrets": {"db-password": {"file": "db-password"}}}))
+        policy = {"backup": {"to": "offsite", "schedule": False, "drill": False}}
+        rest = {"x-skep": policy, "volumes": {"data": {}}, "secrets": {"db-password": {"file": "db-password"}}}
+        file.write_text(json.dumps(stack | rest))
         self.skep.run("stack", "deploy", "-c", str(file), *LOCAL_IMAGES, *WAIT, name)
 
     def back_up(self) -> str:
         """Back up `shop`, and return the backup's ID."""
         return set_id(self.skep.run("stack", "backup", "shop", "--wait"))
 
-    def fill_copy(self, stack: dict[str, Any], backup: str) -> None:
-        """Deploy the stack `copy`, and restore a backup of `shop` into it with the manual's command."""
-        self.deploy("copy", stack)
+    def rescue(self, backup: str) -> None:
+        """Start the rescue of a backup of `shop` with the manual's command."""
         self.paste(commands("Get one table back")[0].splitlines()[-1].replace(" ID ", f" {backup} "))
 
-    def remove(self, stack: str) -> None:
-        self.skep.run("stack", "rm", stack, *WAIT)
-        for volume in self.skep.engine.docker("volume", "ls", "-qf", f"name={stack}_").split():
-            self.skep.run("volume", "rm", volume, "--yes")
+    def remove_rescue(self) -> None:
+        self.paste(commands("Get one table back")[-1])
+        assert not self.skep.engine.docker("volume", "ls", "-qf", "name=^rescue_")
 
     def paste(self, block: str, *, fails: bool = False) -> str:
         """Run a block, and return all its output."""
@@ -111,7 +111,7 @@ class User:
     def _bytes_read(self) -> list[int]:
         """The bytes that each process of `skep exec` has read."""
         counts = []
-        for container in self.skep.engine.docker("ps", "-qf", "name=^(shop|copy)_").split():
+        for container in self.skep.engine.docker("ps", "-qf", "name=^(shop|rescue)_").split():
             for pid in self.skep.engine.docker("top", container, "-o", "pid").split()[1:]:
                 with suppress(FileNotFoundError, ProcessLookupError):
                     if MARK.encode() in Path(f"/proc/{pid}/environ").read_bytes():

@@ -1,14 +1,13 @@
 """The manual's commands that load a table, rows or a dump into MySQL and MariaDB, with faults in each load."""
 
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import pytest
-import yaml
 
-from tests.e2e.guides import LOAD, commands, snippet
+from tests.e2e.guides import LOAD, commands
 from tests.e2e.sets.loading import Fault, User, user_of_a_swarm
 from tests.e2e.sets.test_databases import set_id
 from tests.engines import mariadb, mysql
@@ -37,43 +36,44 @@ class Shop:
         text = text.replace("mysqldump", "mariadb-dump").replace("--set-gtid-purged=OFF", "")
         return re.sub(r"(?<!/)\bmysql\b", "mariadb", text.replace(":8.4", ":11.8"))
 
-    def blocks(self, heading: str) -> list[str]:
+    def prepared(self, block: str) -> str:
         [prepare] = commands("MySQL and MariaDB", LOAD)
-        return [self.adapted(prepare + block) for block in commands(heading, LOAD)]
+        return self.adapted(prepare + block)
 
-    def stack(self) -> dict[str, Any]:
-        stack: dict[str, Any] = yaml.safe_load(self.adapted(snippet("MySQL and MariaDB", "yaml", LOAD)))
-        stack["services"]["db"]["healthcheck"] = {
-            "test": "nc 127.0.0.1 3306 </dev/null",
-            "interval": "1s",
-            "retries": 300,
-        }
-        return stack
+    def blocks(self, heading: str) -> list[str]:
+        return [self.prepared(block) for block in commands(heading, LOAD)]
 
-    def sql(self, statement: str, stack: str = "shop") -> str:
-        """Run a statement as the application in `shop`, or as root in `copy`."""
-        password = (self.user.folder / "db-password").read_text()
-        login = ("-ushop", f"-p{password}") if stack == "shop" else ("-pcopy",)
+    def sql(self, statement: str) -> str:
+        """Run a statement as the application."""
+        login = ("-ushop", f"-p{(self.user.folder / 'db-password').read_text()}")
         client = (self.adapted("mysql"), *login, "--default-character-set=utf8mb4", "shop", "-Ne", statement)
-        return self.user.skep.run("exec", stack, "db", "--", *client, text="").strip()
+        return self.user.skep.run("exec", "shop", "db", "--", *client, text="").strip()
+
+    def rescue_sql(self, statement: str) -> str:
+        """Run a statement as root in the rescue."""
+        client = f"in_rescue mysql --default-character-set=utf8mb4 shop -Ne {shlex.quote(statement)}"
+        return self.user.paste(self.prepared(client)).strip()
 
 
 @pytest.fixture(scope="module", params=["mysql", "mariadb"])
 def shop(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
     with user_of_a_swarm(tmp_path_factory.mktemp("home")) as user:
         made = Shop(user, request.param == "mariadb")
-        stack = made.stack()
-        db = stack["services"]["db"]
-        if made.is_mariadb:
-            mariadb.build_like_official(user.skep.engine, db["image"])
-            db["environment"]["MYSQL_ROOT_PASSWORD"] = "kV9-of-root"
-        else:
-            mysql.build_like_official(user.skep.engine, db["image"])
-            del db["environment"]["MYSQL_ROOT_PASSWORD"]
-            db["environment"]["MYSQL_RANDOM_ROOT_PASSWORD"] = "1"
-        user.deploy("shop", stack)
+        variables = {"MYSQL_DATABASE": "shop", "MYSQL_USER": "shop", "MYSQL_PASSWORD_FILE": "/run/secrets/db-password"}
+        root = {"MYSQL_ROOT_PASSWORD": "kV9-of-root"} if made.is_mariadb else {"MYSQL_RANDOM_ROOT_PASSWORD": "1"}
+        image = made.adapted("mysql:8.4")
+        db = {
+            "image": image,
+            "environment": variables | root,
+            "secrets": ["db-password"],
+            "volumes": ["data:/var/lib/mysql"],
+            "healthcheck": {"test": "nc 127.0.0.1 3306 </dev/null", "interval": "1s", "retries": 300},
+            "x-skep": {"database": request.param},
+        }
+        (mariadb if made.is_mariadb else mysql).build_like_official(user.skep.engine, image)
+        user.deploy("shop", {"services": {"db": db}})
         made.sql(PRICES)
-        user.fill_copy(made.stack(), user.back_up())
+        user.rescue(user.back_up())
         yield made
 
 
@@ -111,14 +111,14 @@ def test_an_sql_file_replaces_the_database_only_if_it_is_whole(shop: Shop) -> No
         create definer = former trigger marks before insert on orders for each row set new.label = 'marked';
         create definer = former function seven() returns int deterministic return 7;
         drop table if exists prices, prices_incoming"""
-    shop.sql(old_server, "copy")
-    rows = shop.sql(SUMMARY.format("orders"), "copy")
+    shop.rescue_sql(old_server)
+    rows = shop.rescue_sql(SUMMARY.format("orders"))
     [dump] = re.findall(r"`(mysqldump [^`]* shop)`", LOAD)
-    user.paste(shop.adapted(f"skep exec -e MYSQL_PWD=copy copy db -- {dump} >../shop.sql"))
-    user.remove("copy")
-    user.deploy("copy", shop.stack())
+    user.paste(shop.prepared(f"in_rescue {dump} >../shop.sql"))
+    user.remove_rescue()
 
-    load, _, restore = map(shop.adapted, commands("An SQL file", LOAD))
+    start, load, _, restore = shop.blocks("An SQL file")
+    user.paste(start)
     user.paste_with_cut_file(load, "shop.sql")
     user.paste_with_fault(load, Fault.CTRL_C)
     assert shop.sql("show tables") == "prices"
@@ -127,6 +127,6 @@ def test_an_sql_file_replaces_the_database_only_if_it_is_whole(shop: Shop) -> No
     uses = "insert into orders () values (); select label, seven() from orders where id = last_insert_id()"
     assert shop.sql(f"{uses}; select * from few").split() == ["marked", "7", "1", "2"]
     for way in ("", "-h 127.0.0.1"):
-        as_root = f"skep exec -e MYSQL_PWD=copy shop db -- mysql {way} -e 'select 1'"
-        assert "Access denied" in user.paste(shop.adapted(as_root), fails=True)
+        as_root = f"skep exec -e MYSQL_PWD shop db -- mysql {way} -e 'select 1'"
+        assert "Access denied" in user.paste(shop.prepared(as_root), fails=True)
     user.back_up()

@@ -1,12 +1,10 @@
 """The manual's commands that load a table, rows or a dump into PostgreSQL, with faults in the middle of each load."""
 
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
-import yaml
 
-from tests.e2e.guides import LOAD, commands, snippet
+from tests.e2e.guides import LOAD, commands
 from tests.e2e.sets.loading import Fault, User, user_of_a_swarm
 from tests.e2e.sets.test_databases import set_id
 from tests.e2e.stacks.test_stacks import service
@@ -19,19 +17,21 @@ PRICES = """create table prices (id serial primary key, label text);
 SUMMARY = "select count(*), md5(string_agg(label, '' order by id)) from {}"
 
 
-def copy_stack() -> dict[str, Any]:
-    stack: dict[str, Any] = yaml.safe_load(snippet("Get one table back", "yaml"))
-    stack["services"]["db"]["healthcheck"] = {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "retries": 200}
-    return stack
+DB = {
+    "image": "postgres:17",
+    "environment": {"POSTGRES_DB": "shop", "POSTGRES_PASSWORD_FILE": "/run/secrets/db-password"},
+    "secrets": ["db-password"],
+    "volumes": ["data:/var/lib/postgresql/data"],
+    "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "1s", "retries": 200},
+    "x-skep": {"database": "postgres"},
+}
 
 
 @pytest.fixture(scope="module")
 def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     with user_of_a_swarm(tmp_path_factory.mktemp("home")) as made:
         postgres.build_like_official(made.skep.engine, "postgres:17", 17)
-        shop = copy_stack()
-        shop["services"]["web"] = service()
-        made.deploy("shop", shop)
+        made.deploy("shop", {"services": {"db": {**DB}, "web": service()}})
         sql(made, "create role app login; create role former login")
         yield made
 
@@ -41,10 +41,10 @@ def sql(user: User, statement: str, database: str = "shop", role: str = "postgre
 
 
 def test_a_table_and_its_rows_return_whole_or_not_at_all(user: User) -> None:
-    _, move_table, remove_copy = commands("Get one table back")
+    _, move_table, _ = commands("Get one table back")
     sql(user, PRICES)
     saved = sql(user, SUMMARY.format("prices"))
-    user.fill_copy(copy_stack(), user.back_up())
+    user.rescue(user.back_up())
 
     sql(user, "drop table prices")
     for fault in Fault:
@@ -63,7 +63,7 @@ def test_a_table_and_its_rows_return_whole_or_not_at_all(user: User) -> None:
     user.paste(move_rows)
     assert sql(user, SUMMARY.format("prices where label != 'newer'")) == saved
     assert sql(user, "insert into prices (label) values ('newest') returning id") == "50002"
-    user.paste(remove_copy)
+    user.remove_rescue()
 
 
 def test_ctrl_c_commits_nothing_even_with_psql(user: User) -> None:
@@ -110,10 +110,11 @@ def test_an_extension_of_the_superuser_is_created_first(user: User) -> None:
 
 
 def test_an_sql_file_replaces_the_database_only_if_it_is_whole(user: User) -> None:
-    _, load, restore = commands("An SQL file", LOAD)
+    start, _, load, restore = commands("An SQL file", LOAD)
     rows = dump_of_the_old_server(user, "-Ox", "shop.sql")
-    user.deploy("copy", copy_stack())
+    user.paste(start.replace("\n", " &&\n", 1))
     user.paste_with_cut_file(load, "shop.sql")
     user.paste_with_fault(load, Fault.CTRL_C)
     user.paste(restore.replace(" ID ", f" {set_id(user.paste(load))} "))
-    assert sql(user, SUMMARY.format("orders")) == rows
+    assert sql(user, SUMMARY.format("orders"), role="app") == rows
+    user.remove_rescue()

@@ -2,7 +2,6 @@
 
 import json
 import posixpath
-import re
 import shutil
 import xmlrpc.client
 from collections.abc import Iterator
@@ -14,7 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 from ruamel.yaml import YAML
 
-from tests.e2e.guides import LOAD, commands, snippet
+from tests.e2e.guides import LOAD, commands
 from tests.e2e.laptop import Laptop
 from tests.e2e.sets.test_databases import set_id
 from tests.e2e.site.installation import DOMAIN, FILES
@@ -117,15 +116,10 @@ def move_in(laptop: Laptop) -> None:
     laptop.install()
 
 
-def restore_copy(blog: Blog, backup: str) -> None:
+def start_rescue(blog: Blog, backup: str) -> None:
     """Follow "Get one table back" up to its restore."""
-    stack = snippet("MySQL and MariaDB", "yaml", LOAD)
-    stack = stack.replace("DATABASE: shop", "DATABASE: exampledb").replace("USER: shop", "USER: exampleuser")
-    blog.laptop.write("stacks/copy/compose.yaml", re.sub(r"\bdata:", "db:", stack))
-    avoid_virtual_ips(blog.laptop, "copy", "db")
-    blog.laptop.skep("secret", "set", "db-password", text="any")
     for line in commands("Get one table back")[0].splitlines():
-        blog.paste(line.replace("deploy copy", "deploy copy --yes").replace(" ID ", f" {backup} "))
+        blog.paste(line.replace(" ID ", f" {backup} "))
 
 
 def put_rows_back(blog: Blog, table: str, condition: str) -> None:
@@ -169,15 +163,14 @@ def test_wordpress_gets_its_site_a_post_and_its_uploads_back(blog: Blog, laptop:
         for id in (post, post, upload):
             blog.delete(id)
         assert (blog.shows(post), blog.get(path)[0]) == (False, 404)
-        restore_copy(blog, backup)
+        start_rescue(blog, backup)
         put_rows_back(blog, "wp_posts", f"ID in ({post}, {upload})")
         put_rows_back(blog, "wp_postmeta", f"post_id in ({post}, {upload})")
         put_rows_back(blog, "wp_term_relationships", f"object_id = {post}")
         put_download_back(blog, path, backup)
         assert (blog.shows(post), blog.shows(newer_post), blog.get(path)) == (True, True, (200, "saved.txt"))
         assert "saved.txt" in blog.get(f"/?rest_route=/wp/v2/media/{upload}")[1]
-        shutil.rmtree(laptop.folder / "stacks/copy")
-        blog.paste(commands("Get one table back")[-1].replace("copy_data", "copy_db"))
+        blog.paste(commands("Get one table back")[-1])
 
         laptop.skep("exec", "shop", "wordpress", "--", "rm", "-r", "wp-content/uploads")
         put_download_back(blog, "/wp-content/uploads", backup)

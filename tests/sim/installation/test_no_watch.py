@@ -124,7 +124,7 @@ def test_a_restore_can_follow_a_rollback_at_once(site: Site, capsys: Output) -> 
     site.release("2", volumes=["data:/data"], environment={"A": "1"})
     sets.backup(site.laptop, "shop", True, "table", **options)
     roll_back(site)
-    sets.restore(site.laptop, "shop", (), None, None, True, False, None, False, "table", **options)
+    sets.restore(site.laptop, "shop", (), None, None, None, True, False, None, False, "table", **options)
     assert "Stack shop is restored" in capsys.readouterr().out
 
 

@@ -18,8 +18,11 @@ from skep.cli.polling import reject_stale
 from skep.cli.responses import StackBackupsView, StackTransfer, StackTransferPlanView
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import contents_lines, proof_text, short_id
+from skep.cli.wait import Goal, wait_for
 from skep.cli.watched import await_watch
-from skep.installation.selection import site_command
+from skep.installation.selection import selected_marker, site_command
+from skep.model import suggest
+from skep.model.folder import STACKS
 from skep.model.sizes import size_text
 
 
@@ -42,6 +45,7 @@ def restore(
     name: str,
     selected: Sequence[str],
     at: Mapping[str, object] | None,
+    as_name: str | None,
     node: str | None,
     confirmed: bool,
     no_save: bool,
@@ -63,6 +67,10 @@ def restore(
     With SERVICE, only the volumes that it writes go back, and only their users and dependants stop. This also takes a
     backup that has only dumps, such as one from before a release.
 
+    --as leaves the stack alone, and starts a rescue: a new stack with copies of the named services, on the backup's
+    data. It can reach nothing else, has no domain, and runs no job. Get rows or files out of it with `skep exec` or
+    `skep forward`. It stays until `skep stack rm` deletes it with its volumes.
+
     --stack takes the backup of another stack, which stays as it is and may have been removed. Volumes are matched by
     their keys in the stack files. A volume that another stack mounts is refused.
 
@@ -72,19 +80,27 @@ def restore(
       skep stack restore shop db --wait
       skep stack restore shop --at 2026-01-02T15:00 --dry-run
       skep stack restore shop --node worker-3 --yes --wait
+      skep stack restore shop db --at 2h --as rescue --wait
       skep stack restore shop-copy --stack shop --at 2d --wait
     """
-    fields = {
-        **_source(at),
-        "node": node,
-        "force": confirmed,
-        "noSave": no_save,
-        "sourceStack": source_stack.removeprefix("stack/") if source_stack else None,
-        "services": list(selected),
-        "anyVersion": any_version,
-    }
+    fields = {**_source(at), "node": node, "services": list(selected), "anyVersion": any_version}
+    if as_name:
+        _require_rescue(as_name, source_stack)
+        fields |= {"name": as_name, "force": True}  # it replaces no data, so nothing is asked
+        _RescueRequests(client, name, form).start("rescue", fields, always_asks=True, **options)
+        return
+    source = source_stack.removeprefix("stack/") if source_stack else None
+    fields |= {"force": confirmed, "noSave": no_save, "sourceStack": source}
     await_watch(client, name, options["timeout_s"] or math.inf)
     _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
+
+
+def _require_rescue(name: str, source_stack: str | None) -> None:
+    """Refuse the faults of a rescue that only the client can see."""
+    if source_stack:
+        raise CommandError("--as cannot be combined with --stack: a rescue gets the backup of the stack that it copies")
+    if (site := selected_marker()) and (site[0] / STACKS / name).exists():
+        raise CommandError(f"the installation has a folder {STACKS}/{name}. Choose another name for the rescue")
 
 
 def drill(
@@ -225,3 +241,25 @@ class _Requests(TransferRequests[StackTransfer, StackTransferPlanView]):
             yield "To return to the replaced data, without anything written since this restore, run:"
             indent = INDENT if sys.stdout.isatty() else ""  # an indented command is never broken
             yield from (indent + site_command(command) for command in ended["undo"])
+
+
+class _RescueRequests(_Requests):
+    """The request for a rescue of one stack. Its transfer is the restore of the new stack."""
+
+    def follow(self, transfer: StackTransfer, timeout_s: float) -> StackTransfer:
+        """Wait for the restore, and then for the services."""
+        ended = super().follow(transfer, timeout_s)
+        if ended["state"] == "succeeded":
+            wait_for(self.client, [Goal(f"stack/{ended['stack']}", 1)], timeout_s or math.inf)
+        return ended
+
+    def how_to_wait(self, transfer: StackTransfer) -> str:
+        return f"To wait until its services run, run: skep wait stack/{transfer['stack']}"
+
+    def result(self, ended: StackTransfer) -> str:
+        backup = f"backup {short_id(ended['setId'])} of {moment(ended['setSeconds'])}"
+        return f"Stack {ended['stack']} runs on the data of {self.name}'s {backup}. It can reach nothing else."
+
+    def next_steps(self, ended: StackTransfer) -> Iterator[str]:
+        yield from contents_lines(ended)
+        yield f"To delete it with its data, run: {suggest.remove_rescue(ended['stack'])}"

@@ -233,6 +233,8 @@ def rm(
     installation, delete the stack's folder too, or the next deploy brings it back. To leave a stack running, use
     `skep stack free`. Aliases: remove, down.
 
+    A rescue from `skep stack restore --as` is deleted with its volumes, so it needs --accept-loss with its name.
+
     \b
     Examples:
       skep stack rm shop --wait
@@ -252,9 +254,9 @@ def rm(
         try:
             summary = None if form in {"json", "yaml"} else _removal_lines(client, path, losses)
             deleted = client.delete(with_query(path, why, condition, loss_query(losses)), returns=list[ChangeView])
-            changes += (
-                deleted if summary is None else [{**change, "changed": summary, "notes": []} for change in deleted]
-            )
+            if summary is not None:
+                deleted = [{**change, "changed": summary, "notes": [], "remarks": []} for change in deleted]
+            changes += deleted
         except ServerRefusalError as refusal:
             errors.append(str(refusal))
     if changes:

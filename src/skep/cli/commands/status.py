@@ -26,6 +26,8 @@ def status(client: Client, form: str, verbose: bool = False) -> None:
 
     With --verbose or in a pipe, the domains come first, and each group, stack and workload has a row.
 
+    Sandboxes, such as rescues, have a table of their own, with their age. Their troubles are no problems.
+
     Problems follow, sorted by who acts next, each with its cause and its next step. Stacks that run without skep come
     last, each with the command that adopts it.
 

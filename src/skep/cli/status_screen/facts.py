@@ -26,8 +26,13 @@ class Facts:
 
     @property
     def objects(self) -> list[KeyView]:
-        """All groups, stacks and workloads."""
-        return tables.objects(self.status)
+        """All groups, stacks and workloads, but for the sandboxes and their services."""
+        return [view for view in tables.objects(self.status) if not view.get("sandbox")]
+
+    @property
+    def sandboxes(self) -> list[KeyView]:
+        """The stacks that are closed copies of others."""
+        return [view for view in self.status["stacks"] if view.get("sandbox")]
 
     @property
     def domains(self) -> list[Domain]:

@@ -11,6 +11,7 @@ from skep.cli.status_screen.dead_hosts import DeadHosts
 from skep.cli.status_screen.facts import Facts
 from skep.cli.status_screen.losses import has_warning, loss_lines
 from skep.cli.status_screen.problems import closing_problems, unexplained_domains
+from skep.cli.status_screen.sandboxes import sandbox_lines
 from skep.cli.status_screen.unmanaged import unmanaged_table
 
 
@@ -19,6 +20,7 @@ def full_lines(facts: Facts, dead: DeadHosts, *, wide: bool) -> list[str]:
     return [
         *(_brief_head(facts, dead) if dead else _head(facts)),
         *_tables(facts, dead, wide=wide),
+        *sandbox_lines(facts),
         *_losses(facts, dead),
         *closing_problems(facts, dead, is_full=True, wide=wide),
         *unmanaged_table(facts),

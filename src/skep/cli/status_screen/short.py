@@ -26,6 +26,7 @@ from skep.cli.status_screen.dead_hosts import DeadHosts
 from skep.cli.status_screen.facts import Facts
 from skep.cli.status_screen.losses import has_warning, loss_cell, loss_lines
 from skep.cli.status_screen.problems import closing_problems, unexplained_domains
+from skep.cli.status_screen.sandboxes import sandbox_lines
 from skep.cli.status_screen.unmanaged import unmanaged_commands
 
 LOSES = "A DEAD HOST LOSES"
@@ -48,6 +49,7 @@ def short_lines(installation: str, facts: Facts, dead: DeadHosts) -> list[str]:
         plain(f"{installation}: {', '.join((*_hosts(facts), *_domain_counts(facts.domains)))}"),
         *facts.source,
         *(line for paragraph in paragraphs if paragraph for line in ("", *paragraph)),
+        *sandbox_lines(facts),
         *loss_lines([ages for ages in facts.backup_ages if has_warning(ages)], facts.problems),
         *closing_problems(facts, dead),
         *unmanaged_commands(facts),
@@ -86,9 +88,9 @@ def _counted(count: int, noun: str) -> str:
 
 def _stack_lines(facts: Facts) -> list[str]:
     """The table of stacks, in which a workload outside of all stacks has a row too."""
-    stacks = facts.status.get("stacks", [])
+    stacks = [view for view in facts.objects if view["kind"] == "stack"]
     names = {stack["name"] for stack in stacks}
-    views = [*stacks, *(view for view in facts.status["workloads"] if view.get("stack") not in names)]
+    views = [*stacks, *(view for view in facts.objects if view["kind"] == "workload" and view["stack"] not in names)]
     if not views:
         return ["No stacks yet. Add an application with `skep add`, and then run `skep install`."]
     requests = f"REQUESTS ({measured_span(last_hours(facts.histories))})"

@@ -82,8 +82,8 @@ def _first(lines: list[Line], height: int) -> list[Line]:
 
 @lru_cache(maxsize=1)
 def verdict(overview: Overview) -> str:
-    """One sentence about all services."""
-    services = [*overview.services.values()]
+    """One sentence about all services outside sandboxes."""
+    services = [service for service in overview.services.values() if not service.get("inSandbox")]
     others = [
         service for service in services if not service.get("stopped") or service["ready"] or overview.is_stale(service)
     ]

@@ -9,6 +9,7 @@ from skep.controller.admission.database_versions import DatabaseChange, Database
 from skep.controller.admission.volume_checks import READ_S
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import wanted_workloads
@@ -124,7 +125,7 @@ class DataRisks:
     async def stored_uses(self, cluster: str) -> list[VolumeUse]:
         """The places where the cluster's stacks keep data, according to their newest files."""
         stacks = (stack for stack in await self.catalog.list(Kind.STACK) if not (stack.removed or stack.fault))
-        local = (stack for stack in stacks if stack_of(stack.spec).cluster in ("", cluster))
+        local = (stack for stack in stacks if stack_of(stack.spec).cluster in ("", cluster) and not sandbox_of(stack))
         return volume_uses(spec for stack in local for spec in wanted_workloads(stack.spec, cluster).values())
 
     async def _existence(

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.build_commits import BuildCommits
 from skep.controller.repository.revisions import attribution
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.alerts import Notice, Topic
 from skep.model.spec import Key
@@ -69,10 +70,10 @@ class ResultFinder:
     async def _applied(self, key: str) -> SpecDocument | None:
         """The stored spec of an object that a user has applied.
 
-        None for an object that is being deleted, and for a service, whose stack speaks for it.
+        None for an object that is being deleted, for a sandbox, and for a service, whose stack speaks for it.
         """
         document = await self.catalog.get(Key.parse(key))
-        if not document or not document.history or document.removed or document.owner:
+        if not document or not document.history or document.removed or document.owner or sandbox_of(document):
             return None
         return document
 

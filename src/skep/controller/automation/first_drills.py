@@ -8,6 +8,7 @@ from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.holds import MaintenanceHolds
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.stack_history import is_deploy_open
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.transfers import StackTransfers
@@ -48,7 +49,7 @@ class FirstDrills:
         document = await self._planner.document(stack)
         record = self._records.of(stack)
         backup = undrilled_set(record)
-        if backup is None or document is None or document.fault:
+        if backup is None or document is None or document.fault or sandbox_of(document):
             return None
         is_held = self._planner.jobs.pause.is_on or self._holds.of_backup(backup.cluster)
         if record.active or is_deploy_open(document) or is_held:

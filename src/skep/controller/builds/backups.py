@@ -16,6 +16,7 @@ from skep.controller.builds.archives import BuildArchives, failure_of
 from skep.controller.builds.builds import Builds
 from skep.controller.loop.alarm import Alarm
 from skep.controller.repository.released_builds import released_builds
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_builds import builds_of, kept_builds
 from skep.controller.repository.stack_history import is_deploy_open, policy_of
@@ -121,7 +122,7 @@ class BuildBackups:
         stacks = {}
         for cluster, documents in (await self._builds.users()).items():
             for document in documents:
-                if policy := policy_of(document):
+                if (policy := policy_of(document)) and not sandbox_of(document):
                     named = await kept_builds(self._parts.catalog, document)
                     stacks[document.key.name] = _Stack(
                         document, cluster, policy.to, named, await self._released(document)

@@ -5,12 +5,15 @@ from collections.abc import Collection, Iterable, Sequence
 from skep.controller.admission.checks import Checks
 from skep.controller.clusters.topology import Place, Topology
 from skep.controller.loop.observations import Observations
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
 from skep.model.risks import Road
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
+from skep.planner.sandboxes.guards import removal_risks
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import SourceFile, parse, require_one
 from skep.store.documents import spec_of
@@ -75,14 +78,17 @@ async def judge_removals(
     observations: Observations,
     accepted: Collection[str],
 ) -> dict[Key, Judgement]:
-    """Judge the data outside volumes that would go with these stacks and workloads, unless they are already going."""
+    """Judge the data that would go with these stacks and workloads, unless they are already going.
+
+    That is the data outside volumes, and the volumes of a rescue.
+    """
     judgements = {}
     for key in (key for key in keys if key.kind is not Kind.GROUP):
         cluster = (await observations.record(key)).made_in
-        if cluster and not (await catalog.require(key)).removed:
+        document = await catalog.require(key)
+        if cluster and not document.removed:
             workloads = [owned.key for owned in await observations.owned_by(key)] if key.kind is Kind.STACK else [key]
             verdict = await guard.of_removal(cluster, [workload.name for workload in workloads])
-            judgements[key] = judge_risks(
-                key.name, verdict.risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement
-            )
+            risks = [*verdict.risks, *(removal_risks(stack_of(document.spec)) if sandbox_of(document) else ())]
+            judgements[key] = judge_risks(key.name, risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement)
     return judgements

@@ -39,6 +39,7 @@ class SetFeature(Feature):
             dump_spaces,
             PlanResults(clock),
         )
+        self.plans = plans
         engine_of = core.node_engines.if_known
         app_jobs = AppJobs(
             core.jobs, core.catalog, core.client_logins, core.helper_image, clock, engine_of, core.early_stops

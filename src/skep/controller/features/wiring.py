@@ -20,6 +20,7 @@ from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
 from skep.controller.features.pause import PauseFeature
+from skep.controller.features.sandboxes import Sandboxes
 from skep.controller.features.sets import SetFeature
 from skep.controller.features.source import SourceFeature
 from skep.controller.features.unsaved import UnsavedFeature
@@ -55,6 +56,7 @@ class Features:
     charts: ChartFeature
     unsaved: UnsavedFeature
     exposure: ExposureFeature
+    sandboxes: Sandboxes
 
     def in_start_order(self) -> list[Feature]:
         """The features that have background work. The seeds of the simulation depend on this order."""
@@ -120,6 +122,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
         ChartFeature(core),
         UnsavedFeature(core, urls.holds),
         ExposureFeature(core, doctor),
+        Sandboxes(core, sets, drains, objects),
     )
     _connect(features)
     return features
@@ -153,6 +156,8 @@ def _connect_data(features: Features) -> None:
     core.pins.transfers.end_frequent = features.sets.transfers.end_frequent
     # A build's copy must not fill the disk of a node's volumes.
     core.builds.room = features.doctor.room
+    # A sandbox takes its volumes with it.
+    features.objects.stack_removals.append(features.sandboxes.removal)
     # Retention that a restored store has put on hold goes on once a user applies the policy again.
     features.objects.commands.on_applied.append(features.backups.restored_keeps.confirm)
 
@@ -169,6 +174,7 @@ def _connect_deploy_gates(features: Features) -> None:
     gates.append(release_backups.copies_gate)  # the copies of builds, which dumps and restores may run too
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore
+    gates.append(features.sandboxes.rescues.gate)  # a rescue's restore
     gates.append(features.urls.closed.gate)  # the closed routes, before any guarded router comes or goes
     gates.append(features.urls.holds.gate)  # the holds of requests, which the proxies read during the backup
     gates.append(release_backups.gate)  # the backup before a release

@@ -12,6 +12,7 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.sets.undone_jobs import UndoneJobs
@@ -19,7 +20,7 @@ from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import IsClosed
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.preview import ServicePreview
-from skep.controller.stacks.reconciler import Gate, StackReconciler, WorkloadAccess
+from skep.controller.stacks.reconciler import Gate, Removal, StackReconciler, WorkloadAccess
 from skep.controller.stacks.requests import StackRequests, data_request
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.survey import StackSurvey, Surveyor
@@ -48,6 +49,7 @@ from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of
 
 STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps its volumes"
+SANDBOX_REMOVED = "removes the sandbox's network, and deletes its volumes"
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +123,7 @@ class StackKind(KindHandler):
         self._undone_jobs = undone_jobs
         self._is_closed = is_closed
         self.gates: list[Gate] = []
+        self.removals: list[Removal] = []
         self.trials = Trials(parts.catalog, parts.observations, status.spec_changed, parts.clock)
         self._reconciler: StackReconciler | None = None
 
@@ -159,6 +162,7 @@ class StackKind(KindHandler):
             parts.rng,
             parts.late_calls.hold,
             self.gates,
+            self.removals,
         )
         return self._reconciler
 
@@ -248,7 +252,8 @@ class StackKind(KindHandler):
     async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
         members = [one for one in (await self._status.view(document.key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
-        notes = (STACK_REMOVED, *await self._kept_volumes(document.key), *await self._remains(document))
+        heading = SANDBOX_REMOVED if sandbox_of(document) else STACK_REMOVED
+        notes = (heading, *await self._kept_volumes(document.key), *await self._remains(document))
         stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), remarks=as_notes(notes))
         return PlanView(str(document.key), "removed", stack=stack)
 
@@ -260,11 +265,10 @@ class StackKind(KindHandler):
         for workload in await self._catalog.list(Kind.WORKLOAD):
             if not workload.fault and isinstance(spec := spec_of(workload.spec), WorkloadSpec):
                 (own if workload.owner and workload.owner.stack == name else others).append(spec)
-        return [
-            *removal.volume_notes(own, others),
-            *removal.backup_notes(self._undone_jobs.records.of(name), own),
-            *removal.folder_notes(self._catalog.site(), name),
-        ]
+        backups = removal.backup_notes(self._undone_jobs.records.of(name), own)
+        if sandbox_of(document):
+            return [*removal.shared_volume_notes(own, others), *backups]
+        return [*removal.volume_notes(own, others), *backups, *removal.folder_notes(self._catalog.site(), name)]
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:
         """Return a note for each anonymous volume that the stack's deletion keeps."""

@@ -533,6 +533,42 @@ class Volumes:
             )
             return replace(plan, error=f"volume {volume} is given up, but not deleted: {error}" if error else "")
 
+    async def discard(self, request: VolumeRequest, labels: Mapping[str, str]) -> None:
+        """Delete the copies of a volume that have these labels, and then its pin. A volume in use stays.
+
+        Raises RefusedError or UnavailableError while such a copy may be left.
+        """
+        cluster = request.cluster
+        volume = request.volume
+        async with self._pins.lock(cluster):
+            manager = await self._clusters.manager(cluster)
+            survey = await self._survey(cluster, manager)
+            site = survey.site(volume)
+            if site.services or survey.data.users(volume):
+                return
+            await self._require_idle(request, cluster, [volume])
+            seen = await self._pins.look_for(cluster, volume, survey.data.nodes)
+            if site.node and site.node.id not in seen.has | seen.lacks:
+                way_out = f"To give the volume up, run `skep volume rm {volume} --yes`"
+                raise UnavailableError(f"skep cannot reach node {site.node.name}. {way_out}")
+            holders = [node for node in survey.data.nodes if node.id in seen.has]
+            doomed = [node for node in holders if await self._has_labels(cluster, node, volume, labels)]
+            for node in doomed:
+                if error := await self._delete(cluster, node, volume):
+                    raise UnavailableError(error)
+                await change_mark(manager, node.id, volume, lambda _: None)
+                await self._transfers.change(cluster, volume, partial(without_old_copy, node_id=node.id))
+            if site.pin and (site.node in doomed or site.node not in holders):
+                await self._pins.change(cluster, manager, volume, None)
+                origin = (await self._clusters.state(cluster)).id
+                await self._transfers.change(cluster, volume, partial(_given_up, site, origin, is_deleted=True))
+            if doomed:
+                await self._announce(request, VolumeChangeView(volume, cluster), "VolumeRemoved", "is deleted")
+
+    async def _has_labels(self, cluster: str, node: Node, volume: str, labels: Mapping[str, str]) -> bool:
+        engine = await self._engine_of(cluster, node)
+        return engine is not None and any(found.name == volume for found in await engine.volumes(labels))
+
     async def _remove_copy(
         self, request: VolumeRequest, cluster: str, survey: VolumeSurvey, name: str
     ) -> VolumeChangeView:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
@@ -36,7 +37,7 @@ class BackupAgeReader:
     clock: Clock
 
     async def all(self) -> tuple[StackBackupAges, ...]:
-        """The ages for each stack that has data, in the order of their names."""
+        """The ages for each stack that has data and is no sandbox, in the order of their names."""
         by_cluster = await self._workloads_with_mounts()
         if by_cluster and self.observations.is_follower:
             await self.pins.transfers.load()
@@ -44,9 +45,11 @@ class BackupAgeReader:
         found: list[StackBackupAges] = []
         for cluster, specs in by_cluster.items():
             found += self._of_cluster(cluster, specs, await self._pins_of(cluster))
-        policies = {document.key.name: policy_of(document) for document in await self.catalog.list(Kind.STACK)}
+        documents = await self.catalog.list(Kind.STACK)
+        sandboxes = {document.key.name for document in documents if sandbox_of(document)}
+        policies = {document.key.name: policy_of(document) for document in documents}
         keeping = {name for name, policy in policies.items() if policy and policy.implied and policy.keep is None}
-        found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found]
+        found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found if ages.stack not in sandboxes]
         await self.unsaved.documents.load()
         finds = (find for record in self.unsaved.documents.known.values() for find in record.finds)
         return tuple(with_unsaved_data(found, finds))

@@ -19,7 +19,7 @@ from skep.model.stack_records import StackRecords
 from skep.model.transfers import Transfer
 from skep.model.volumes import Pin
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.gaps import ClusterContents, gaps, unsaved_builds
+from skep.planner.sets.gaps import ClusterContents, gaps, unsaved_builds, without_sandboxes
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
@@ -45,7 +45,7 @@ class GapFinder:
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
         """All gaps of a Swarm, the worst kinds first."""
-        contents = await self._declared(cluster)
+        contents = without_sandboxes(await self._declared(cluster))
         # A deploy adds the digest if a registry has the image. So an image without one may exist only on the nodes.
         without_digest = {service.name for service in data.services if "@" not in image_of(service.spec)}
         contents = replace(

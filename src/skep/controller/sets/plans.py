@@ -234,6 +234,16 @@ class StackTransferPlanner:
             raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
         return await self._with_undone_jobs(stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks)), backup)
 
+    async def chosen_set(
+        self, request: StackTransferRequest, observed: StackObservation, now_s: float, *, is_dry_run: bool
+    ) -> tuple[BackupSet, list[str], list[str]]:
+        """The stack's set that the request selects, with warnings and notes. The request must name a repository."""
+        stack = observed.stack
+        last_good = self.records.document(stack.name).last_good
+        listing = await self._offered_sets(request, request.repository, observed, is_dry_run=is_dry_run)
+        bare = plans.bare_transfer(request, stack.cluster, request.repository, now_s)
+        return self._choose_set(request, bare.transfer, stack, listing, last_good)
+
     def _has_lost_data(self, request: StackTransferRequest, observed: StackObservation) -> bool:
         """Whether a restore replaces a lost host, and so takes the newest data. After an accident, it must not.
 

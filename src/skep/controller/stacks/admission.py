@@ -27,6 +27,7 @@ from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.render.stack_service import mode_of, origin_of
+from skep.planner.sandboxes.guards import replacement_faults
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import NO_PROXY, domain_path
@@ -48,6 +49,8 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     """All faults, with paths as in a stack file. An unreachable cluster is checked later, by the reconciler."""
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
+    if (before := survey.before) and not before.fault:
+        yield from replacement_faults(stack_of(before.spec), survey.spec, is_removed=before.removed)
     yield from _defaults_faults(survey)
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)

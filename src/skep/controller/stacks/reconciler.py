@@ -88,6 +88,9 @@ Gate = Callable[[SpecDocument, str], Awaitable[Gated]]
 It is polled once the networks, configs and secrets exist, until the first workload is written or the deploy fails.
 """
 
+Removal = Callable[[SpecDocument, str], Awaitable[str]]
+"""Removes more of a deleted stack from a cluster, after its services and objects. Returns the reason to retry."""
+
 
 @dataclass(frozen=True, slots=True)
 class WorkloadAccess:
@@ -177,6 +180,7 @@ class StackReconciler:
         rng: random.Random,
         lingers: Callable[[Key], str] = lambda key: "",
         gates: Sequence[Gate] = (),
+        removals: Sequence[Removal] = (),
     ) -> None:
         self._catalog = catalog
         self._records = records
@@ -191,6 +195,7 @@ class StackReconciler:
         self.owned = OwnedWorkloads(catalog)
         self._checks: dict[Key, _ClusterCheck] = {}
         self._gates = gates
+        self._removals = removals
         self._gated: dict[Key, tuple[int, Gated]] = {}
         self._errors: dict[Key, str] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
@@ -234,7 +239,7 @@ class StackReconciler:
         facts = await self._facts(document, record, check.cluster, check.facts)
         has_services = facts.services or (facts.prune and facts.cluster.unmanaged)
         if document.removed and not (has_services or facts.cluster.hold):
-            hold = await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)
+            hold = await self._remove_remains(document, check.cluster, record) or self._lingers(key)
             if not hold:
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
@@ -681,6 +686,13 @@ class StackReconciler:
             unfinished = tuple(name for name, status in plan.services.items() if status.state is ServiceState.KEPT)
             await self._catalog.set_deploy(document, replace(deploy, kept_jobs=unfinished), self._records.term)
         return replace(record, settled=generation)
+
+    async def _remove_remains(self, document: SpecDocument, cluster: str, record: Record) -> str:
+        """Remove all that a deleted stack has beside its services. Returns the reason to retry, if any."""
+        hold = await self._clusters.remove_objects(document, cluster, record)
+        for remove in self._removals:
+            hold = hold or await remove(document, cluster)
+        return hold
 
     async def _finish_deletion(self, document: SpecDocument) -> ReconcileResult:
         """Erase the record and the spec of a deleted stack, unless it has been applied again."""

@@ -11,6 +11,7 @@ from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.build_commits import BuildCommits
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import shown_spec
+from skep.controller.repository.sandboxes import sandbox_view
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.status.history_views import history_view
@@ -120,9 +121,11 @@ class Status:
             commits = await self._commits.of_revisions(document.history[:1])
             view = replace(view, image_commit=",".join(commits.get(document.generation, ())))
             self._built.add(document.key)
-        if document.owner and not view.converged:
-            stack = await self._catalog.get(Key(Kind.STACK, document.owner.stack))
-            view = as_left_job(view) if is_left_job(document, stack) else view
+        stack = await self._catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
+        if not view.converged and is_left_job(document, stack):
+            view = as_left_job(view)
+        if sandbox := sandbox_view(stack or document):
+            view = replace(view, sandbox=sandbox)
         schedule = await self._schedules.of(document)
         url = self.url_of(document.key)
         return replace(view, schedule=schedule, url=url) if schedule or url else view

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
+from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at, without
 from skep.model.placeholders import with_workload
 from skep.model.runs import JOB_LABEL, RUN_LABEL, StoredRun
 from skep.model.spec import WorkloadSpec
@@ -27,14 +27,14 @@ def service_job(service: JsonObject, spec: WorkloadSpec, stored: StoredRun, cont
     for key in container.keys() & {"Env", "Mounts", "Hostname"}:
         container[key] = map_strings(container[key], lambda text: with_workload(text, spec.name))
     container = _as_job(container, spec, stored, controller, "Command", "Args")
-    networks = [_without(object_at(one), "Aliases") for one in list_at(template, "Networks")]
+    networks = [without(object_at(one), "Aliases") for one in list_at(template, "Networks")]
     return {
         "Name": name,
         "Labels": _labels(object_at(service, "Labels"), name, controller),
         "Mode": {"Replicated": {"Replicas": stored.replicas}} if stored.replicas else {"Global": {}},
         "TaskTemplate": {
             **template,
-            "ContainerSpec": _without(container, "TTY"),
+            "ContainerSpec": without(container, "TTY"),
             "Networks": networks,
             "RestartPolicy": {"Condition": "none"},
         },
@@ -46,9 +46,9 @@ def container_job(body: JsonObject, spec: WorkloadSpec, stored: StoredRun, contr
     """The body of the job's containers, from that of the workload's."""
     ends = object_at(body, "NetworkingConfig", "EndpointsConfig")
     return {
-        **_without(_as_job(body, spec, stored, controller, "Entrypoint", "Cmd"), "ExposedPorts", "Tty"),
-        "HostConfig": _without(object_at(body, "HostConfig"), "PortBindings"),
-        "NetworkingConfig": {"EndpointsConfig": {name: _without(object_at(ends, name), "Aliases") for name in ends}},
+        **without(_as_job(body, spec, stored, controller, "Entrypoint", "Cmd"), "ExposedPorts", "Tty"),
+        "HostConfig": without(object_at(body, "HostConfig"), "PortBindings"),
+        "NetworkingConfig": {"EndpointsConfig": {name: without(object_at(ends, name), "Aliases") for name in ends}},
     }
 
 
@@ -57,10 +57,10 @@ def _as_job(
 ) -> dict[str, Json]:
     """The changes that services and containers share. Only the names of the last two fields differ."""
     labels = _labels(object_at(container, "Labels"), stored.run.name, controller)
-    job = {**_without(container, "OpenStdin"), "Labels": labels, "Healthcheck": _NO_CHECK}
+    job = {**without(container, "OpenStdin"), "Labels": labels, "Healthcheck": _NO_CHECK}
     if not stored.command:
         return {**job, "Labels": {**labels, JOB_LABEL: spec.name}}
-    job = _without(job, "Hostname", arguments)  # a host name is also a name in Docker's DNS
+    job = without(job, "Hostname", arguments)  # a host name is also a name in Docker's DNS
     is_alone = stored.replaces_entrypoint or (spec.command and not kept_entrypoint(spec))
     field = entrypoint if is_alone else arguments
     return {**job, field: list(stored.command)}
@@ -72,13 +72,12 @@ def kept_entrypoint(spec: WorkloadSpec) -> Sequence[str]:
 
 
 def _labels(labels: JsonObject, name: str, controller: str) -> JsonObject:
-    """The labels of a job: the workload's, without those that proxies and other tools act on."""
-    kept = {key: value for key, value in labels.items() if not key.lower().startswith(_PROXIES + _MANAGERS)}
-    return {**kept, RUN_LABEL: name, CONTROLLER_LABEL: controller}
+    return {**inert_labels(labels), RUN_LABEL: name, CONTROLLER_LABEL: controller}
 
 
-def _without(fields: JsonObject, *names: str) -> dict[str, Json]:
-    return {name: value for name, value in fields.items() if name not in names}
+def inert_labels(labels: JsonObject) -> JsonObject:
+    """The labels without those that proxies and other tools act on."""
+    return {key: value for key, value in labels.items() if not key.lower().startswith(_PROXIES + _MANAGERS)}
 
 
 def restarted(job: JsonObject) -> JsonObject:

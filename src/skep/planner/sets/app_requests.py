@@ -301,7 +301,7 @@ def chore_service(
 def left_out(order: AppOrder, original: Original) -> list[str]:
     """The targets of the mounts that the copy does not get."""
     others = (mount for mount in original.mounts if mount.get("Source") not in dict(order.volumes))
-    return [str(mount["Target"]) for mount in others if not _is_harmless(mount)]
+    return [str(mount["Target"]) for mount in others if not is_harmless(mount)]
 
 
 def other_data(original: Original) -> list[str]:
@@ -352,7 +352,7 @@ def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str])
         if volume and volume != mount["Source"]:  # a scratch volume stands in
             kept = if_set(**{key: value_at(mount, "VolumeOptions", key) for key in ("NoCopy", "Subpath")})
             mounts.append({**mount, "Source": volume, "VolumeOptions": {**kept, "Labels": labels}})
-        elif volume or _is_harmless(mount):  # the real volume of a load in place, or no data at all
+        elif volume or is_harmless(mount):  # the real volume of a load in place, or no data at all
             mounts.append({**mount})
     check: dict[str, Json] = {**object_at(original.container, "Healthcheck"), "Retries": 2**30}
     if original.health_test:
@@ -370,7 +370,7 @@ def _copy_variables(order: AppOrder, original: Original) -> Mapping[str, str]:
     return SERVERS[database].copy_variables(variables) if database else {}
 
 
-def _is_harmless(mount: JsonObject) -> bool:
+def is_harmless(mount: JsonObject) -> bool:
     """Whether a copy keeps the mount: memory, or a host's files that it can only read, such as its settings."""
     if mount.get("Type") == "bind" and mount.get("ReadOnly"):
         paths = (posixpath.normpath("/" + str(mount[end]).lstrip("/")) for end in ("Source", "Target"))

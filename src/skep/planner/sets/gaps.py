@@ -16,7 +16,7 @@ from skep.model.gaps import Gap, GapKind
 from skep.model.images import registry_host
 from skep.model.restic import Repository
 from skep.model.saved_builds import BuildBackupRecord
-from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
+from skep.model.spec import Key, Kind, Mount, StackSpec, WorkloadSpec
 from skep.model.volumes import Pin, backup_policies, is_on_disk
 from skep.planner.backups.host_folders import is_path_with_data
 from skep.planner.backups.members import Exclusion, members_of, unsuited
@@ -53,12 +53,24 @@ class ClusterContents:
 
 def gaps(contents: ClusterContents) -> tuple[Gap, ...]:
     """Each gap once, the worst kinds first."""
+    contents = without_sandboxes(contents)
     users: defaultdict[Gap, set[str]] = defaultdict(set)
     for gap, service in (*_mounts(contents), *_objects(contents), *_images(contents)):
         users[gap].add(service)
     found = [replace(gap, services=tuple(sorted(services))) for gap, services in users.items()]
     found += [*_repositories(contents), *map(_foreign, contents.foreign)]
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
+
+
+def without_sandboxes(contents: ClusterContents) -> ClusterContents:
+    """The contents that are meant to come back."""
+    names = {stack.name for stack in contents.stacks if stack.contents.sandbox}
+    return replace(
+        contents,
+        stacks=[stack for stack in contents.stacks if stack.name not in names],
+        workloads=[spec for spec in contents.workloads if not (spec.stack and spec.stack.stack in names)],
+        foreign=[key for key in contents.foreign if not (key.kind is Kind.STACK and key.name in names)],
+    )
 
 
 def unsaved_builds(

@@ -22,14 +22,19 @@ from skep.planner.explain.object_problems import listing
 
 def short_names(stack: CoveredStack, names: Sequence[str]) -> tuple[str, ...]:
     """The services that a user means, by short or full names. Raises NotFoundError or RefusedError."""
-    services = [name if name in stack.services else name.removeprefix(f"{stack.name}_") for name in names]
-    for service in services:
-        if service not in stack.services:
-            advice = did_you_mean(service, stack.services) or f": see `skep stack services {stack.name}`"
-            raise NotFoundError(f"stack {stack.name} has no service {service}{advice}")
-        if not _volumes_of(stack, [service]):
-            raise RefusedError(f"service {service} writes no volume that the backups of stack {stack.name} hold")
+    services = [short_name(stack, name) for name in names]
+    for service in (service for service in services if not _volumes_of(stack, [service])):
+        raise RefusedError(f"service {service} writes no volume that the backups of stack {stack.name} hold")
     return tuple(dict.fromkeys(services))
+
+
+def short_name(stack: CoveredStack, name: str) -> str:
+    """The service with this short or full name. Raises NotFoundError."""
+    service = name if name in stack.services else name.removeprefix(f"{stack.name}_")
+    if service not in stack.services:
+        advice = did_you_mean(service, stack.services) or f": see `skep stack services {stack.name}`"
+        raise NotFoundError(f"stack {stack.name} has no service {service}{advice}")
+    return service
 
 
 def _volumes_of(stack: CoveredStack, services: Sequence[str]) -> set[str]:

@@ -25,16 +25,23 @@ def folder_notes(site: SiteKind, stack: str) -> Iterator[str]:
 
 def volume_notes(own: Sequence[WorkloadSpec], others: Sequence[WorkloadSpec]) -> Iterator[str]:
     """Name the volumes of the stack's workloads. No command is offered for one that the `others` use."""
-    volumes = {volume for spec in own for volume in mounted(spec) if volume}  # an anonymous one has no name
-    shared = volumes & {volume for spec in others for volume in mounted(spec)}
-    if unused := sorted(volumes - shared):
+    if unused := sorted(_volumes_of(own) - _volumes_of(others)):
         name = "VOLUME" if unused[1:] else unused[0]
         yield (
             f"volumes that stay: {', '.join(unused)}. `skep volume ls` shows their nodes, and "
             f"`skep volume rm {name}` deletes the data"
         )
-    if shared:
+    yield from shared_volume_notes(own, others)
+
+
+def shared_volume_notes(own: Sequence[WorkloadSpec], others: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Name the volumes that the `others` use too. Even a sandbox leaves these."""
+    if shared := _volumes_of(own) & _volumes_of(others):
         yield f"volumes that stay, and that other services use: {', '.join(sorted(shared))}"
+
+
+def _volumes_of(specs: Sequence[WorkloadSpec]) -> set[str]:
+    return {volume for spec in specs for volume in mounted(spec) if volume}  # an anonymous one has no name
 
 
 def backup_notes(record: StackTransferRecord, own: Sequence[WorkloadSpec]) -> Iterator[str]:

@@ -37,6 +37,7 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.FILL_INCOMPLETE:           Severity.WARNING,
     RiskKind.FILL_UNDECIDED:            Severity.BLOCKED,
     RiskKind.FILLED_MOUNT_DROPPED:      Severity.BLOCKED,
+    RiskKind.RESCUE_DELETED:            Severity.BLOCKED,
     RiskKind.SECOND_WRITER:             Severity.BLOCKED,
     RiskKind.BROKER_RENAMED:            Severity.BLOCKED,
     RiskKind.COMPOSE_RULES:             Severity.BLOCKED,

@@ -5,6 +5,7 @@ import { deadDomains, outageText } from "./domains.js";
 import { sum } from "./format.js";
 import { href } from "./router.js";
 import { store } from "./store.js";
+import { since } from "./time.js";
 
 /** @import { Children, IconName, Props } from './dom.js' */
 /** @import { Attention, NodeSummary, ReplicaState, ReplicaSummary, ServiceSummary } from './schema.js' */
@@ -142,4 +143,10 @@ export function emptyState(title, ...children) {
 export function eventSubject({ key }) {
   const [kind, name = key] = key.split("/");
   return ["workload", "stack", "group", "source"].includes(kind) ? link(kind, name) : h("b", null, name);
+}
+
+/** The original and the age of a stack that is a sandbox. @param {string} stack */
+export function sandboxNote(stack) {
+  const sandbox = store.stacks.get(stack)?.sandbox;
+  return sandbox && h("span", null, `sandbox of ${sandbox.of}, `, since(sandbox.createdSeconds, " old"));
 }

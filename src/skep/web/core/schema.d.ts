@@ -306,6 +306,7 @@ export interface DescriptionView {
   imageCommit: string;
   deploy: DeployView | null;
   isLeftJob: boolean;
+  sandbox: SandboxView | null;
   volumes: Array<VolumeView>;
 }
 
@@ -628,6 +629,7 @@ export interface KeyView {
   imageCommit: string;
   deploy: DeployView | null;
   isLeftJob: boolean;
+  sandbox: SandboxView | null;
 }
 
 export interface LeaderView {
@@ -1149,6 +1151,19 @@ export interface RequestsView {
   overCap: number;
 }
 
+export interface RescueBody {
+  repository?: string;
+  why?: string;
+  force?: boolean;
+  atSeconds?: number | null;
+  setId?: string | null;
+  node?: string | null;
+  ignoreSpace?: boolean;
+  name: string;
+  services?: Array<string>;
+  anyVersion?: boolean;
+}
+
 export interface RestoreBody {
   cluster?: string;
   repository?: string;
@@ -1311,6 +1326,11 @@ export interface RunPlanView {
 
 export type RunState = "starting" | "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
 
+export interface SandboxView {
+  of: string;
+  createdSeconds: number;
+}
+
 export interface ScaleBody {
   count: number;
   acceptLoss?: Array<string>;
@@ -1391,6 +1411,7 @@ export interface ServiceSummary {
   memoryLimit: number;
   stale: boolean;
   imageCommit: string;
+  inSandbox: boolean;
 }
 
 export interface ServiceUse {
@@ -1707,6 +1728,7 @@ export type StackStep = "queued" | "dump" | "fetch" | "copy" | "load" | "verify"
 export interface StackSummary {
   id: string;
   commit: string;
+  sandbox: SandboxView | null;
 }
 
 export interface StackTotalsView {

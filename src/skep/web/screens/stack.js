@@ -3,7 +3,7 @@
 import { h } from "../core/dom.js";
 import { byName, counted, readableImages } from "../core/format.js";
 import { message } from "../core/messages.js";
-import { builds, outageSign, readyCount } from "../core/parts.js";
+import { builds, outageSign, readyCount, sandboxNote } from "../core/parts.js";
 import { RESOURCES, useCell } from "../core/resources.js";
 import { href } from "../core/router.js";
 import { scheduleLine } from "../core/runs.js";
@@ -105,7 +105,12 @@ export function render(name, signal) {
       return {
         breadcrumbs: [{ label: name }],
         badge: readyCount("stack", name),
-        facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`, commitLink(name)],
+        facts: [
+          `stack of ${counted(rows.length, "service")}`,
+          sandboxNote(name),
+          cluster && `cluster ${cluster}`,
+          commitLink(name),
+        ],
         status: objectPanel(description, { ...readiness(count, "service"), cluster, events }, store.servicesOf(name)),
         main: table.draw(rows),
         side: [

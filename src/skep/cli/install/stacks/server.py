@@ -136,12 +136,13 @@ class StackServer:
     options: StackOptions
 
     def objects(self) -> ServerObjects:
-        """Read all that the server has, except the skipped stacks."""
+        """Read all that the server has, except the skipped stacks and the sandboxes."""
         skipped = self.options.skipped
         with self.client.reading_together(*object_paths(self.options)):
             deliveries = self.client.get(_DELIVERIES_PATH, returns=list[responses.DeliveryView])
             views = [view for view in objects(self.client.get(_STATUS_PATH, returns=Status)) if not view["removed"]]
             unmanaged = [] if self.options.named else self.client.get(_UNMANAGED_PATH, returns=list[UnmanagedStackView])
+        views = [view for view in views if not view.get("sandbox")]
         stacks = (view for view in views if view["kind"] == "stack" and view["name"] not in skipped)
         return ServerObjects(
             stacks={view["name"]: _deployed_stack(view) for view in stacks},

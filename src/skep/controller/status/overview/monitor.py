@@ -13,6 +13,7 @@ from typing import TypeVar
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Attempt
 from skep.controller.repository.events import EventLog
+from skep.controller.repository.sandboxes import Subject, sandboxed
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes, with_disk
@@ -130,6 +131,7 @@ class Monitor:
         self._has_updated = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
         self._old_copies: dict[tuple[str, str], tuple[OldCopy, ...]] = {}  # by cluster and volume
+        self._sandboxed: set[Subject] = set()
         self._down: dict[str, tuple[str, ...]] = {}
         """The pinned volumes of each node that is down, by the ID of its problem."""
         self.backups_of: Callable[[str], ClusterBackups] = lambda cluster: ClusterBackups({}, (), ())
@@ -372,6 +374,7 @@ class Monitor:
         """Publish a new version. A key stays queued until its turn, so a cancelled request loses no change."""
         async with self._updating:
             with self._isolated("nodes"):
+                self._sandboxed = await sandboxed(self._catalog)
                 await self._update_objects(Kind.GROUP)
                 await self._update_nodes()
             with self._isolated("problems"):
@@ -490,6 +493,7 @@ class Monitor:
         for (name, volume), copies in self._old_copies.items():
             if reader := self._readers.get(name):
                 found += copy_problems(name, volume, copies, reader.nodes)
+        found = [problem for problem in found if (problem.kind, problem.name) not in self._sandboxed]
         groups_first = sorted(self._troubled.values(), key=lambda summary: not summary.groups)
         async for summary in self._paced(groups_first):
             found += summary.side_problems
@@ -497,7 +501,7 @@ class Monitor:
                 causes.add(summary.symptom)
         stale = {cluster.id for cluster in outages}
         async for key, summary in self._paced(self._objects.items() if stale else ()):
-            if summary.cluster in stale and not summary.symptom:
+            if summary.cluster in stale and not summary.symptom and (key.kind, key.name) not in self._sandboxed:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found = [*map(self.trace_to_commit, found)]
         caused = (self.trace_to_commit(self.excuse(problem, self.previous(problem))) for problem in causes.problems())
@@ -536,7 +540,8 @@ class Monitor:
                 name for name, backup in good.items() if node_id(problem.cluster, backup.source_id) == problem.subject
             )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
-            volumes = tuple(saved) if is_engine else self._down[problem.id]
+            pinned = (name for name in self._down[problem.id] if ("volume", name) not in self._sandboxed)
+            volumes = tuple(saved if is_engine else pinned)
             return advised_node(problem, volumes, self._waiting(problem.cluster), backups, wall_s)
         if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
             backups = self.backups_of(problem.cluster)

@@ -73,7 +73,10 @@ def tasks_of(seen: LastReconcile | None) -> Sequence[Task]:
 def summarise(
     state: ObjectState, before: ObjectSummary, replicas: list[ReplicaFacts], has_cluster: bool, now: Now
 ) -> ObjectSummary:
-    """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`."""
+    """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`.
+
+    A sandbox and its services have no problems.
+    """
     view = state.view
     seen = state.seen
     spec = spec_of(state.document.spec)
@@ -82,7 +85,7 @@ def summarise(
     shortfalls: tuple[Shortfall, ...] = ()
     is_unlisted = view.kind != Kind.STACK and _is_silent(state, EVERYTHING)
     if view.kind == Kind.STACK:
-        summary.stacks = (StackSummary(view.name, view.commit),)
+        summary.stacks = (StackSummary(view.name, view.commit, view.sandbox),)
         summary.ways_out = view.deploy.ways_out if view.deploy else ()
     elif isinstance(spec, GroupSpec):
         is_stale = is_unlisted or _is_silent(state, HEALTH)
@@ -104,6 +107,8 @@ def summarise(
         summary.places = tuple(places_of(view.cluster, replicas))
         summary.services = (_service(state, spec, summary.replicas),)
         shortfalls = _shortfalls(replicas, before)
+    if view.sandbox:
+        return summary
     problems = object_problems(_facts(state, shortfalls, has_cluster, now))
     main = next((problem for problem in problems if problem.id == view.key), None)
     summary.side_problems = tuple(problem for problem in problems if problem is not main)
@@ -139,6 +144,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         build=view.build,
         previous_build=view.previous_build,
         image_commit=view.image_commit,
+        in_sandbox=view.sandbox is not None,
         schedule=view.schedule,
         url=view.url,
         cpus_limit=cores(spec.resources.limit_nano_cpus),

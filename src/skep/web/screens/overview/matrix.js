@@ -2,7 +2,7 @@
 
 import { h, keep, patch } from "../../core/dom.js";
 import { imageTag, readableImages } from "../../core/format.js";
-import { builds, link, nameInStack, outageSign, readyCount } from "../../core/parts.js";
+import { builds, link, nameInStack, outageSign, readyCount, sandboxNote } from "../../core/parts.js";
 import { RESOURCES, useCell } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { scheduleLine } from "../../core/runs.js";
@@ -123,6 +123,7 @@ export class Matrix {
   /** @param {string} stack @param {ServiceSummary[]} services */
   #stackRow(stack, services) {
     const remark = stackRemark(services);
+    const sandbox = sandboxNote(stack);
     const commit = h("span", { class: "wide-only" }, " ", commitLink(stack));
     const name = stack ? link("stack", stack, { class: this.#search.isActive ? null : "row" }) : "Workloads";
     const title = h(
@@ -131,7 +132,7 @@ export class Matrix {
       outageSign(services),
       name,
       " ",
-      h("span", { class: "dim" }, remark),
+      h("span", { class: "dim" }, remark, sandbox && [", ", sandbox]),
       commit,
     );
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));

@@ -8,9 +8,12 @@ import { store } from "../../core/store.js";
 
 /** @import { NodeSummary, ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
 
-/** Services by stack and name, so that their rows never move. Those without a stack come last. */
+/** Services by stack and name, so that their rows never move. Those without a stack follow, and then the sandboxes. */
 export function sortedServices() {
-  return sortedBy(store.services.values(), ({ stack, id }) => `${stack ? `a${stack}` : "b"} ${id}`);
+  return sortedBy(
+    store.services.values(),
+    ({ stack, id, inSandbox }) => `${inSandbox ? "c" : stack ? "a" : "b"}${stack} ${id}`,
+  );
 }
 
 /** Nodes by cluster, group and name, with managers first. */

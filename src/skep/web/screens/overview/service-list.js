@@ -5,6 +5,7 @@ import { byName } from "../../core/format.js";
 import { link, outageSign, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
+import { since } from "../../core/time.js";
 import { Excerpt } from "./list-controls.js";
 import { isNotable, sortedServices } from "./placement.js";
 import { Search } from "./search.js";
@@ -46,6 +47,7 @@ export class ServiceList {
     if (
       !change ||
       change.groups.size ||
+      change.stacks.size ||
       change.problems.size ||
       [...change.services].some((id) => this.#hasMoved(id))
     ) {
@@ -72,7 +74,13 @@ export class ServiceList {
     const all = sortedServices();
     const found = all.filter(({ id }) => this.#search.hasService(id));
     const stackNames = [...new Set(found.map(({ stack }) => stack))].filter(Boolean);
-    const stacks = this.#excerpts.stacks.of(stackNames, (id) => store.attentionOf("stack", id));
+    const sandboxes = [...store.stacks.keys()].filter(
+      (id) => sandboxOf(id) && (!this.#search.isActive || stackNames.includes(id)),
+    );
+    const stacks = this.#excerpts.stacks.of(
+      stackNames.filter((id) => !sandboxOf(id)),
+      (id) => store.attentionOf("stack", id),
+    );
     const services = this.#excerpts.services.of(
       found.filter(({ stack }) => !stack || this.#search.isActive),
       isNotable,
@@ -81,6 +89,7 @@ export class ServiceList {
       this.element,
       list("Groups", "group", [...store.groups.keys()].sort(byName)),
       list("Stacks", "stack", stacks.items, stacks.more),
+      list("Sandboxes", "stack", sandboxes.sort(byName)),
       list(
         this.#search.isActive ? "Services" : "Workloads",
         "workload",
@@ -99,7 +108,14 @@ export class ServiceList {
 /** @param {string} kind @param {string} id */
 function count(kind, id) {
   const services = kind === "stack" ? store.servicesOf(id) : kind === "workload" ? [store.services.get(id)] : [];
-  return [outageSign(services), readyCount(kind, id)];
+  const sandbox = kind === "stack" && sandboxOf(id);
+  const age = sandbox && h("span", { class: "dim" }, since(sandbox.createdSeconds, " old"), " ");
+  return [age, outageSign(services), readyCount(kind, id)];
+}
+
+/** @param {string} stack */
+function sandboxOf(stack) {
+  return store.stacks.get(stack)?.sandbox;
 }
 
 /** The stack of a service. Notable workloads come first in an excerpt. @param {ServiceSummary | undefined} service */

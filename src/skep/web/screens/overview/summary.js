@@ -11,7 +11,7 @@ import { leadingProblems, store } from "../../core/store.js";
 
 /** With domains, the verdict on them comes first. @param {Domain[]} domains */
 export function summary(domains) {
-  const services = [...store.services.values()];
+  const services = [...store.services.values()].filter((service) => !service.inSandbox);
   const totals = [replicaTotal(services), nodeTotal(), raftTotal()].filter(Boolean);
   const verdicts = domains.length
     ? [h("h1", null, domainVerdict(domains)), h("p", { class: "services-verdict" }, verdictWithStops(services))]

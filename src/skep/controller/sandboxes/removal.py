@@ -1,0 +1,41 @@
+"""Deletes the volumes of a sandbox that is being removed."""
+
+from contextlib import suppress
+from dataclasses import dataclass
+
+from skep.controller.clusters.registry import ClusterRegistry
+from skep.controller.operations.volumes import Volumes
+from skep.controller.repository.sandboxes import sandbox_of
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.sets.transfers import StackTransfers
+from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.sandboxes import SANDBOX_LABEL
+from skep.model.volume_views import VolumeRequest
+from skep.planner.backups.reports import subject_of
+from skep.planner.sandboxes.guards import own_volumes
+from skep.store.documents import SpecDocument
+
+
+@dataclass(frozen=True, slots=True)
+class SandboxRemoval:
+    """The last step of a sandbox's deletion. The stack's reconciler repeats it until it returns no reason to wait."""
+
+    clusters: ClusterRegistry
+    transfers: StackTransfers
+    volumes: Volumes
+
+    async def __call__(self, document: SpecDocument, cluster: str) -> str:
+        if not sandbox_of(document) or cluster not in await self.clusters.names():
+            return ""
+        name = document.key.name
+        who = document.history[0].who
+        if active := self.transfers.records.of(name).active:
+            with suppress(RefusedError):  # it is too late for that, so it ends soon
+                await self.transfers.cancel(name, who, "the sandbox is removed")
+            return f"waiting for the end of {subject_of(active)}"
+        for volume in own_volumes(stack_of(document.spec)):
+            try:
+                await self.volumes.discard(VolumeRequest(volume, who, cluster), {SANDBOX_LABEL: name})
+            except (NotReadyError, RefusedError, UnavailableError) as error:
+                return f"volume {volume} is not deleted yet: {error}"
+        return ""

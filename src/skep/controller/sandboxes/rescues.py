@@ -1,0 +1,155 @@
+"""Plans and starts rescues, and keeps their services from starting before their data is there."""
+
+import asyncio
+from dataclasses import dataclass, replace
+
+from skep.controller.commands.commands import Commands
+from skep.controller.repository.sandboxes import sandbox_of
+from skep.controller.repository.specs import SpecCatalog
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.repository.stack_jobs import is_job
+from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.controller.sets.plans import StackTransferPlanner
+from skep.controller.sets.transfers import StackTransfers
+from skep.controller.workloads.swarm.stack_services import ClientLogins
+from skep.model import suggest
+from skep.model.backup_sets import BackupSet
+from skep.model.errors import Fault, InvalidError, RefusedError, SkepError, UnavailableError
+from skep.model.remarks import Remark, as_notes
+from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.transfers import TransferState
+from skep.model.views import ApplyOptions, Caller
+from skep.planner.backups.members import CoveredStack
+from skep.planner.backups.plans import repository_for
+from skep.planner.backups.records import mounted
+from skep.planner.render.service_spec import image_of
+from skep.planner.render.stack_service import origin_of
+from skep.planner.sandboxes.guards import taken_text
+from skep.planner.sandboxes.rescues import Rescue, chosen_services
+from skep.planner.sets.observation import StackObservation
+from skep.planner.stacks.deploy import OPEN, Gated
+from skep.ports import Clock
+from skep.specs.parse import SourceFile
+from skep.specs.short_forms import name_fault
+from skep.specs.stack import request_text
+from skep.store.documents import SpecDocument
+
+BEGIN_S = 300.0
+"""The time in which the request that has stored a rescue starts its restore. Its plan may run several jobs."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Prepared:
+    """A rescue that may be created: its stack, its share of the backup, and its plan."""
+
+    stack: StackSpec
+    backup: BackupSet
+    plan: StackTransferPlanView
+
+
+@dataclass(frozen=True, slots=True)
+class Rescues:
+    """Takes the requests for rescues. Each is the request for a restore of the original, with a new `name`."""
+
+    catalog: SpecCatalog
+    commands: Commands
+    planner: StackTransferPlanner
+    transfers: StackTransfers
+    logins: ClientLogins
+    clock: Clock
+
+    async def plan(self, name: str, request: StackTransferRequest) -> StackTransferPlanView:
+        """Describe what `start` would do. Only the start chooses the nodes, and checks their room."""
+        return (await self._prepare(name, request, is_dry_run=True)).plan
+
+    async def start(self, name: str, request: StackTransferRequest, by: Caller) -> StackTransfer:
+        """Store the rescue, and return its restore. If that is refused, the rescue is removed again."""
+        prepared = await self._prepare(name, request, is_dry_run=False)
+        stack = prepared.stack
+        images = (image_of(service.body) for service in stack.contents.services)
+        logins = {image: login for image in images if (login := self.logins.for_image(image))}
+        file = SourceFile("", request_text(stack))
+        await self.commands.apply([file], replace(by, if_generation=0), ApplyOptions(logins={name: logins}))
+        restore = replace(
+            request,
+            stack=name,
+            source_stack=request.stack,
+            repository=prepared.plan.repository,
+            set_id=prepared.backup.id,
+            at_s=0.0,
+            selected=(),
+            force=False,  # so a volume that has data after all is refused
+            no_save=True,
+            id=_restore_id(await self.catalog.require(stack.key)),
+        )
+        try:
+            return await self.transfers.start(restore, prepared.backup)
+        except SkepError:
+            await self.commands.delete(stack.key, replace(by, accepted_losses=(name,)))
+            raise
+
+    async def _prepare(self, name: str, request: StackTransferRequest, *, is_dry_run: bool) -> _Prepared:
+        self.planner.cluster_volumes.observations.require_started()
+        if fault := name_fault(name):
+            raise InvalidError([Fault(f"the name of a rescue {fault}")])
+        observed = await self.planner.observe(await self.planner.stack(request.stack))
+        original = observed.stack
+        document = await self.catalog.require(Key(Kind.STACK, original.name))
+        services = chosen_services(original, request.selected, _jobs_of(original, document))
+        rescue = Rescue(name, original, services, stack_of(document.spec).contents, observed.images)
+        await self._require_new(rescue, observed)
+        repository = repository_for(request, original.policy, self.planner.jobs.repositories)
+        request = replace(request, selected=rescue.writers(), repository=repository)
+        chosen, warnings, notes = await self.planner.chosen_set(
+            request, observed, self.clock.wall_s(), is_dry_run=is_dry_run
+        )
+        backup = rescue.share_of(chosen)
+        plan = rescue.plan(backup, repository, [*map(Remark.warning, warnings), *as_notes(notes)])
+        return _Prepared(rescue.spec(repository), backup, plan)
+
+    async def _require_new(self, rescue: Rescue, observed: StackObservation) -> None:
+        """Raise unless the rescue's name and its volumes are unused. Its removal will delete those volumes."""
+        name = rescue.name
+        cluster = rescue.original.cluster
+        if stored := await self.catalog.get(Key(Kind.STACK, name)):
+            raise RefusedError(stored.fault or taken_text(stack_of(stored.spec), is_removed=stored.removed))
+        if any(service.labels.get(NAMESPACE_LABEL) == name for service in observed.data.services):
+            raise RefusedError(f"a stack {name} runs without skep. Choose another name")
+        volumes = [*rescue.volumes.values()]
+        pins = self.planner.cluster_volumes.pins
+        declared = {volume for spec in await self.planner.cluster_volumes.specs(cluster) for volume in mounted(spec)}
+        pinned = await pins.stored(cluster)
+        looks = await asyncio.gather(*(pins.look_for(cluster, volume, observed.data.nodes) for volume in volumes))
+        for volume, seen in zip(volumes, looks, strict=True):
+            if seen.has or volume in pinned or volume in declared or observed.data.users(volume):
+                raise RefusedError(f"volume {volume} exists or is in use. Choose another name than {name}")
+            for node in (node for node in observed.data.nodes if node.id in seen.errors):
+                raise UnavailableError(f"cannot look for volume {volume} on node {node.name}: {seen.errors[node.id]}")
+
+    async def gate(self, document: SpecDocument, cluster: str) -> Gated:
+        """Hold the first deploy of a rescue until its restore has succeeded. The stack's reconciler asks here."""
+        name = document.key.name
+        if not sandbox_of(document) or await OwnedWorkloads(self.catalog).of(name):
+            return OPEN
+        restore = self.transfers.records.of(name).named(_restore_id(document))
+        if restore is None and self.clock.wall_s() - document.history[0].when_s < BEGIN_S:
+            return Gated(hold="waits for its restore to begin")
+        if restore and restore.is_active:
+            return Gated(hold=f"restoring its data: {restore.message or restore.step}")
+        if restore and restore.state is TransferState.SUCCEEDED:
+            return OPEN
+        cause = f"its restore has not succeeded: {restore.error}" if restore else "its restore has not begun"
+        return Gated(failure=f"{cause}. To try again, first run `{suggest.remove_rescue(name)}`")
+
+
+def _jobs_of(stack: CoveredStack, document: SpecDocument) -> list[str]:
+    """The services that run once, or on a schedule."""
+    services = stack.services.items()
+    return [name for name, spec in services if spec.schedule or is_job(name, origin_of(spec), document.history)]
+
+
+def _restore_id(rescue: SpecDocument) -> str:
+    """The ID of a rescue's restore. An earlier stack of that name has had another UID."""
+    return f"rescue-{rescue.uid[:8]}"

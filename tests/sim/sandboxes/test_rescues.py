@@ -1,0 +1,264 @@
+"""Rescues: their data, their silence, the names that they refuse, and their removal."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from skep.model.errors import InvalidError, NotFoundError, RefusedError
+from skep.model.sets import StackTransfer, StackTransferRequest
+from skep.model.spec import Key
+from skep.model.views import Caller
+from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
+from tests.sim.sets.test_dumps import failed_at_files
+
+pytestmark = pytest.mark.slow
+
+RESCUE = Key.parse("stack/rescue")
+REQUEST = StackTransferRequest(RESTORE, "shop", "ann", selected=("db",))
+CONSENT = Caller("ann", accepted_losses=("rescue",))
+
+
+async def start(app: Application, name: str = "rescue", **fields: Any) -> StackTransfer:
+    return await app.core.rescues.start(name, replace(REQUEST, **fields), Caller("ann"))
+
+
+async def rescued(app: Application, **fields: Any) -> None:
+    await start(app, **fields)
+    restore = await app.core.sets.get("rescue", wait_s=3600)
+    assert (restore.state, restore.warning) == ("succeeded", ""), restore
+    await app.settle()
+
+
+async def backed_up(app: Application) -> None:
+    await app.open()
+    await app.back_up_and_go_on()
+    await app.sim.clock.sleep(30)  # for its retention
+
+
+async def remove(app: Application) -> None:
+    await app.core.commands.delete(RESCUE, CONSENT)
+    await app.sim.clock.sleep(60)
+
+
+def inventory(app: Application) -> dict[str, object]:
+    machines = app.sim.world.machines.values()
+    return {
+        "services": sorted(service.name for service in app.swarm.services.listed()),
+        "volumes": {machine.host.name: sorted(machine.host.volumes) for machine in machines},
+        "labels": [sorted(node.labels) for node in app.swarm.nodes.values()],
+        **{kind: sorted(app.names(kind)) for kind in ("network", "config", "secret")},
+    }
+
+
+def create_volume(app: Application, name: str) -> Any:
+    machine = app.home(UPLOADS)
+    app.restic.write(machine.host, name, "foreign")
+    return machine
+
+
+@pytest.mark.guard
+@with_application
+async def test_a_rescue_gets_the_backup_and_its_removal_leaves_only_the_original(app: Application) -> None:
+    await backed_up(app)
+    before = inventory(app)
+    tasks = app.tasks()
+    plan = await app.core.rescues.plan("rescue", REQUEST)
+    assert "restore the data of shop_data into rescue_data" in plan.steps
+    assert inventory(app) == before
+
+    await rescued(app)
+    assert app.content("rescue_data").rows == app.sealed()[-1][DATA].rows
+    assert app.runs_on("rescue_db") == app.labelled("rescue_data")
+    assert not app.copies("rescue_uploads")
+    with pytest.raises(RefusedError, match=r"deleted with it, in rescue_data.*--accept-loss rescue"):
+        await app.core.commands.delete(RESCUE, Caller("ann"))
+
+    await remove(app)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert inventory(app) == before
+    assert tasks <= app.tasks()
+    assert [volume.name for volume in (await app.core.volumes.list()).volumes] == [DATA, UPLOADS]
+
+    await rescued(app, selected=())
+    assert app.content("rescue_uploads").rows == app.sealed()[-1][UPLOADS].rows
+    assert app.runs_on("rescue_web")
+
+
+@with_application
+async def test_a_rescue_takes_a_dump_without_a_set(app: Application) -> None:
+    await app.open()
+    await failed_at_files(app)
+    await rescued(app)
+    assert app.content("rescue_data").rows == app.restic.repository.tagged("skep.dump")[0].content.rows
+
+
+@with_application
+async def test_a_rescue_takes_the_backup_of_its_time(app: Application) -> None:
+    await backed_up(app)
+    at_s = app.sim.clock.wall_s()
+    await app.sim.clock.sleep(30)
+    await app.do(BACKUP)
+    await rescued(app, at_s=at_s)
+    assert app.content("rescue_data").rows == app.sealed()[0][DATA].rows != app.sealed()[1][DATA].rows
+
+
+@with_application
+async def test_its_services_wait_for_the_data_also_under_a_new_leader(app: Application) -> None:
+    await backed_up(app)
+    app.databases.times_s["load"] = 100
+    await start(app)
+    await app.reach("load")
+    await app.restart()
+    await app.sim.clock.sleep(20)
+    assert "rescue_db" not in inventory(app)["services"]
+    await app.core.sets.get("rescue", wait_s=3600)
+    await app.settle()
+    assert app.runs_on("rescue_db")
+    assert app.content("rescue_data").rows == app.sealed()[-1][DATA].rows
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("kind", ["volume", "stack", "original", "rescue", "declared volume", "unmanaged stack"])
+def test_a_rescue_over_anything_that_exists_is_refused(kind: str) -> None:
+    async def test(app: Application) -> None:
+        name = "shop" if kind == "original" else "rescue"
+        if kind == "declared volume":
+            app.file["services"]["idle"] = {"image": "web:1", "volumes": ["old:/old"], "deploy": {"replicas": 0}}
+            app.file["volumes"]["old"] = {"name": "rescue_data", "x-skep": {"disposable": True}}
+        await backed_up(app)
+        if kind == "volume":
+            create_volume(app, "rescue_data")
+        if kind == "rescue":
+            await rescued(app)
+        if kind in ("stack", "unmanaged stack"):
+            await deploy_ordinary(app)
+        if kind == "unmanaged stack":
+            await app.core.commands.free(RESCUE, Caller("ann"))
+        before = inventory(app)
+        with pytest.raises(RefusedError, match=r"[Cc]hoose another name"):
+            await start(app, name)
+        await app.sim.clock.sleep(60)
+        assert inventory(app) == before
+
+    with_application(test)()
+
+
+async def deploy_ordinary(app: Application) -> None:
+    original = app.file
+    app.name, app.file = "rescue", {"services": {"tool": {"image": "web:1"}}}
+    try:
+        await app.send()
+    finally:
+        app.name, app.file = "shop", original
+    await app.settle()
+
+
+@with_application
+async def test_no_file_is_deployed_over_a_rescue(app: Application) -> None:
+    await backed_up(app)
+    await rescued(app)
+    with pytest.raises(InvalidError, match="rescue is a rescue of stack shop"):
+        await deploy_ordinary(app)
+
+
+@pytest.mark.guard
+@with_application
+async def test_a_removal_deletes_no_volume_without_its_label(app: Application) -> None:
+    await backed_up(app)
+    await rescued(app)
+    other = create_volume(app, "rescue_data")
+    assert other is not app.home("rescue_data")
+    await remove(app)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert app.copies("rescue_data") == [other.host.name]
+
+
+@with_application
+async def test_a_removal_leaves_a_volume_that_another_stack_has_taken(app: Application) -> None:
+    await backed_up(app)
+    await rescued(app)
+    app.file["services"]["reader"] = {"image": "web:1", "volumes": ["old:/old:ro"]}
+    app.file["volumes"]["old"] = {"external": True, "name": "rescue_data"}
+    await app.deploy()
+    await remove(app)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert app.content("rescue_data").rows == app.sealed()[0][DATA].rows
+
+
+@with_application
+async def test_a_removal_cancels_the_restore(app: Application) -> None:
+    await backed_up(app)
+    before = inventory(app)
+    app.databases.times_s["load"] = 1000
+    await start(app)
+    await app.reach("load")
+    await remove(app)
+    await app.sim.clock.sleep(120)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert inventory(app) == before
+    assert [volume.name for volume in (await app.core.volumes.list()).volumes] == [DATA, UPLOADS]
+
+
+@with_application
+async def test_a_removal_waits_for_the_node_of_its_volume(app: Application) -> None:
+    await backed_up(app)
+    await app.let_machines_stay_dead()
+    await rescued(app)
+    app.expect_losses()
+    app.sim.world.cut(app.home("rescue_data"), 300)
+    await app.sim.clock.sleep(60)
+    await remove(app)
+    await app.sim.clock.sleep(120)
+    assert "skep volume rm rescue_data --yes" in str((await app.core.status.view(RESCUE)).conditions)
+    await app.sim.clock.sleep(240)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert not app.copies("rescue_data")
+
+
+@with_application
+async def test_a_refused_restore_leaves_no_rescue(app: Application) -> None:
+    await backed_up(app)
+    before = inventory(app)
+    with pytest.raises(NotFoundError):
+        await start(app, node="nowhere")
+    await app.sim.clock.sleep(30)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert inventory(app) == before
+
+
+@with_application
+async def test_a_job_is_refused_by_name_and_otherwise_left_out(app: Application) -> None:
+    app.file["services"]["migrate"] = {"image": "web:1", "deploy": {"replicas": 0}, "x-skep": {"schedule": "0 3 1 1 *"}}
+    await backed_up(app)
+    with pytest.raises(RefusedError, match="a rescue runs no job"):
+        await start(app, selected=("db", "migrate"))
+    plan = await app.core.rescues.plan("rescue", replace(REQUEST, selected=()))
+    assert plan.steps[-1] == "start rescue_db, rescue_web"
+
+
+def test_a_rescue_raises_no_problem_and_no_gap() -> None:
+    async def test(app: Application) -> None:
+        app.use_recipe()
+        await backed_up(app)
+        await app.sim.clock.sleep(400)
+        await start(app)
+        await app.reach("load")
+        assert not await app.problems(3)
+        await app.core.sets.cancel("rescue", "ann")
+        assert not await app.problems(600)
+        view = await app.core.status.view(RESCUE)
+        assert "its restore has not succeeded" in str(view.conditions)
+        assert view.sandbox
+        assert view.sandbox.of == "shop"
+        assert "rescue_db" not in inventory(app)["services"]
+
+        await remove(app)
+        assert not await app.problems()
+        await rescued(app)
+        await app.core.sets.start(StackTransferRequest(BACKUP, "rescue", "ann"))
+        assert not await app.problems(3 * 3600)
+        assert [transfer.kind for transfer in app.core.sets.records.of("rescue").transfers[:2]] == [BACKUP, RESTORE]
+        assert [ages.stack for ages in await app.core.backup_ages.all()] == ["shop"]
+
+    with_application(test, overview=True)()
