@@ -7,7 +7,7 @@ description, so it uses the JSON field names.
 from dataclasses import dataclass
 
 SANDBOX_LABEL = "skep.sandbox"
-"""The name of the sandbox that has created a volume. Its removal deletes only the volumes with this label."""
+"""The name of the sandbox that owns a service or volume. Its removal deletes only the volumes with this label."""
 
 
 @dataclass(frozen=True, slots=True)

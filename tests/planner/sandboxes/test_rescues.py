@@ -9,7 +9,7 @@ from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import RefusedError
 from skep.model.json import list_at, object_at, value_at
-from skep.model.sandboxes import Sandbox
+from skep.model.sandboxes import SANDBOX_LABEL, Sandbox
 from skep.model.spec import StackSpec
 from skep.planner.backups.members import CoveredStack, members_of, services_of
 from skep.planner.sandboxes.guards import own_volumes
@@ -146,3 +146,7 @@ def test_a_backup_without_data_for_its_services_is_refused() -> None:
 def test_two_volumes_never_share_a_copy() -> None:
     with pytest.raises(RefusedError, match="data, shop_data would have one name"):
         rescue_of("web", "db", text=SHOP.replace("old-uploads", "data")).spec("offsite")
+
+
+def test_its_services_have_its_label() -> None:
+    assert bodies("db")["db"]["Labels"][SANDBOX_LABEL] == "rescue"

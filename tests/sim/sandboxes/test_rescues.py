@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from skep.api.routes.metrics import MetricsSample, exposition
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.sets import StackTransfer, StackTransferRequest
 from skep.model.spec import Key
@@ -262,3 +263,13 @@ def test_a_rescue_raises_no_problem_and_no_gap() -> None:
         assert [ages.stack for ages in await app.core.backup_ages.all()] == ["shop"]
 
     with_application(test, overview=True)()
+
+
+@with_application
+async def test_a_rescue_is_in_no_checkup_and_no_metric(app: Application) -> None:
+    await backed_up(app)
+    await rescued(app)
+    assert [spec.name for spec in await app.core.doctor.workloads("managers")] == ["shop_db", "shop_web"]
+    text = exposition(MetricsSample(app.core.server.info, True, await app.core.status.views(None))).decode()
+    assert 'name="shop_db"' in text
+    assert "rescue" not in text

@@ -98,7 +98,7 @@ class _SampleCollector(Collector):
         if sample.leader:
             yield from _of_leadership(sample.leader)
         if sample.ready:
-            yield from _of_keys(sample.keys)
+            yield from _of_keys(tuple(view for view in sample.keys if not view.sandbox))
             yield from _of_domains(sample.keys)
             yield from _of_requests(sample.requests)
             yield from _of_clusters(sample.clusters)

@@ -24,6 +24,7 @@ from skep.model.holds import without_carriers
 from skep.model.maintenance import PortReply, RoundStep, StoredRound
 from skep.model.nodes import address_of, serves
 from skep.model.plan import ActionKind
+from skep.model.sandboxes import SANDBOX_LABEL
 from skep.model.service_drain import is_updating
 from skep.model.spec import Kind
 from skep.node_drain import NodeDrain
@@ -75,13 +76,17 @@ class MaintenanceParts:
         return NodeDrain(self.clusters, cluster, self.clock, self.rng)
 
     async def swarm(self, cluster: str, *, only_nodes: bool = False) -> SwarmData:
-        """List the nodes, the services, and the tasks that should run. Raises UnavailableError after a timeout."""
+        """List the nodes, the services outside sandboxes, and the tasks that should run.
+
+        Raises UnavailableError after a timeout.
+        """
         try:
             async with asyncio.timeout(LIST_S if only_nodes else 3 * LIST_S):
                 manager = await self.clusters.manager(cluster)
                 if only_nodes:
                     return SwarmData(await manager.nodes(), (), (), {})
-                services = without_carriers(await manager.services())
+                listed = without_carriers(await manager.services())
+                services = [service for service in listed if SANDBOX_LABEL not in service.labels]
                 tasks = await manager.tasks({"desired-state": sorted(WANTED_STATES)})
                 return SwarmData(await manager.nodes(), services, tasks, {})
         except TimeoutError:

@@ -74,8 +74,8 @@ class GapFinder:
         return tuple(gap for gap in gaps(contents) if gap.kind in (GapKind.VOLUME, GapKind.BIND_MOUNT))
 
     async def workloads(self, cluster: str) -> Sequence[WorkloadSpec]:
-        """The cluster's workloads, as the store declares them."""
-        return (await self._declared(cluster)).workloads
+        """The cluster's workloads outside sandboxes, as the store declares them."""
+        return without_sandboxes(await self._declared(cluster)).workloads
 
     async def _declared(self, cluster: str) -> ClusterContents:
         """The cluster's stacks and workloads, as the store declares them."""

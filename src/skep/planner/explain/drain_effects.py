@@ -12,6 +12,7 @@ from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.json import list_at, number_at, object_at, value_at
 from skep.model.nodes import DrainMove
 from skep.model.runs import RUN_LABEL
+from skep.model.sandboxes import SANDBOX_LABEL
 from skep.model.service_drain import (
     excluded_nodes,
     is_settled,
@@ -39,7 +40,7 @@ def drain_effects(
     """Return the effects, those on data first, and otherwise by service. Nothing runs on a node that is down.
 
     `is_shared` says whether other nodes have the data of a named volume too. `scheduled` names the services that
-    have a schedule.
+    have a schedule. The outage of a sandbox needs no force.
     """
     up = {n.id for n in nodes if n.state != "down"}
     running: defaultdict[str, list[Task]] = defaultdict(list)
@@ -58,6 +59,8 @@ def drain_effects(
         _of_runs(effect, node, s, s.name in scheduled) or _with_data(effect, node, s, is_shared, s.id in starting)
         for effect, s in zip(effects, ordered, strict=True)
     )
+    sandboxed = {service.name for service in services if SANDBOX_LABEL in service.labels}
+    told = (replace(effect, needs_force=False) if effect.service in sandboxed else effect for effect in told)
     return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
 
 

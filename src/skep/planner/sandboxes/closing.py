@@ -52,7 +52,7 @@ def _closed_service(service: StackService, stack: str) -> StackService:
     aliases = _aliases(map(object_at, list_at(task, "Networks")))
     closed_body: JsonObject = {
         **body,
-        "Labels": {**_labels(body, stack), IMAGE_LABEL: image_of(body)},
+        "Labels": {**_labels(body, stack), IMAGE_LABEL: image_of(body), SANDBOX_LABEL: stack},
         "Mode": {"Replicated": {"Replicas": 1}},
         "EndpointSpec": without(object_at(body, "EndpointSpec"), "Ports"),  # a published port brings a gateway
         "TaskTemplate": {
