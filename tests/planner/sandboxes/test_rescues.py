@@ -148,5 +148,10 @@ def test_two_volumes_never_share_a_copy() -> None:
         rescue_of("web", "db", text=SHOP.replace("old-uploads", "data")).spec("offsite")
 
 
+def test_a_volume_whose_name_is_a_template_gets_a_name_that_its_removal_finds() -> None:
+    stack = rescue_of("web", text=SHOP.replace("old-uploads", '"up-{{.Task.Slot}}"')).spec("offsite")
+    assert own_volumes(stack) == ["rescue_share", "rescue_up-1"]
+
+
 def test_its_services_have_its_label() -> None:
     assert bodies("db")["db"]["Labels"][SANDBOX_LABEL] == "rescue"

@@ -266,6 +266,15 @@ def test_a_rescue_raises_no_problem_and_no_gap() -> None:
 
 
 @with_application
+async def test_a_service_without_replicas_runs_only_if_it_is_named(app: Application) -> None:
+    app.file["services"]["reset"] = {"image": "web:1", "deploy": {"replicas": 0}}
+    await backed_up(app)
+    for selected, started in (((), "rescue_db, rescue_web"), (("db", "reset"), "rescue_db, rescue_reset")):
+        plan = await app.core.rescues.plan("rescue", replace(REQUEST, selected=selected))
+        assert plan.steps[-1] == f"start {started}"
+
+
+@with_application
 async def test_a_rescue_is_in_no_checkup_and_no_metric(app: Application) -> None:
     await backed_up(app)
     await rescued(app)

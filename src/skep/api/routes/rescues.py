@@ -18,8 +18,9 @@ from skep.model.sets import StackTransfer, StackTransferKind, StackTransferPlanV
 class RescueBody(StackDrillBody):
     """A request for a rescue.
 
-    name: that of the new stack. services: those that it runs, by default all but the jobs. node: gets its volumes.
-    force has no effect, because a rescue replaces no data. The other fields are as for a restore.
+    name: that of the new stack. services: those that it runs, by default all but the jobs and those without replicas.
+    node: gets its volumes. force has no effect, because a rescue replaces no data. The other fields are as for a
+    restore.
     """
 
     kind = StackTransferKind.RESTORE

@@ -97,8 +97,9 @@ class Rescues:
         observed = await self.planner.observe(await self.planner.stack(request.stack))
         original = observed.stack
         document = await self.catalog.require(Key(Kind.STACK, original.name))
-        services = chosen_services(original, request.selected, _jobs_of(original, document))
-        rescue = Rescue(name, original, services, stack_of(document.spec).contents, observed.images)
+        declared = stack_of(document.spec).contents
+        services = chosen_services(original, declared, request.selected, _jobs_of(original, document))
+        rescue = Rescue(name, original, services, declared, observed.images)
         await self._require_new(rescue, observed)
         repository = repository_for(request, original.policy, self.planner.jobs.repositories)
         request = replace(request, selected=rescue.writers(), repository=repository)

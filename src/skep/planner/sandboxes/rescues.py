@@ -4,6 +4,7 @@ A rescue has no file. It runs the original's images and variables, and uses its 
 Each of its volumes is a new, plain one.
 """
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -13,7 +14,7 @@ from skep.model.backup_sets import BackupSet
 from skep.model.builds import is_build
 from skep.model.databases import SERVERS, Database
 from skep.model.errors import RefusedError
-from skep.model.json import Json, JsonObject, list_at, object_at, without
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at, without
 from skep.model.remarks import Remark
 from skep.model.sandboxes import Sandbox
 from skep.model.sets import StackTransferKind, StackTransferPlanView
@@ -29,13 +30,21 @@ from skep.planner.sandboxes.closing import closed
 from skep.planner.sets.app_requests import is_harmless
 from skep.planner.sets.selection import short_name
 
+_TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
-def chosen_services(original: CoveredStack, names: Sequence[str], jobs: Collection[str]) -> tuple[str, ...]:
-    """The short names of the services that a user means. Without names, these are all but the `jobs`."""
+
+def chosen_services(
+    original: CoveredStack, declared: StackContents, names: Sequence[str], jobs: Collection[str]
+) -> tuple[str, ...]:
+    """The short names of the services that a user means.
+
+    Without names, the `jobs` are left out, and the services with `replicas: 0`, which are often tools for `skep run`.
+    """
     services = tuple(dict.fromkeys(short_name(original, name) for name in names))
     if named_jobs := [service for service in services if service in jobs]:
         raise RefusedError(f"a rescue runs no job, which could change its data. Leave out {listing(named_jobs)}")
-    return services or tuple(service for service in original.services if service not in jobs)
+    idle = {one.name for one in declared.services if value_at(one.body, "Mode", "Replicated", "Replicas") == 0}
+    return services or tuple(service for service in original.services if service not in {*jobs, *idle})
 
 
 @dataclass(frozen=True)
@@ -56,10 +65,15 @@ class Rescue:
     def volumes(self) -> Mapping[str, str]:
         """By the name of each of the original's volumes that the services mount, the name of its copy."""
         sources = sorted({volume for name in self.services for volume in mounted(self.original.services[name])} - {""})
-        copies = {source: f"{self.name}_{source.removeprefix(f'{self.original.name}_')}" for source in sources}
+        copies = {source: self._copy_name(source) for source in sources}
         if twins := [source for source, copy in copies.items() if [*copies.values()].count(copy) > 1]:
             raise RefusedError(f"the volumes {listing(twins)} would have one name in a rescue. Name fewer services")
         return copies
+
+    def _copy_name(self, volume: str) -> str:
+        """The name of a volume's copy. Swarm would fill in a template, and the removal would not find the result."""
+        key = volume.removeprefix(f"{self.original.name}_")
+        return f"{self.name}_{_TEMPLATE.sub('1', key)}"
 
     def writers(self) -> tuple[str, ...]:
         """The services that write a volume of the original's backups."""
