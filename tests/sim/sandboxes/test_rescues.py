@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from skep.api.routes.metrics import MetricsSample, exposition
+from skep.model.app_jobs import OWNER_LABEL
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.sets import StackTransfer, StackTransferRequest
 from skep.model.spec import Key
@@ -282,3 +284,62 @@ async def test_a_rescue_is_in_no_checkup_and_no_metric(app: Application) -> None
     text = exposition(MetricsSample(app.core.server.info, True, await app.core.status.views(None))).decode()
     assert 'name="shop_db"' in text
     assert "rescue" not in text
+
+
+@with_application
+async def test_a_removal_waits_for_a_job_of_skep_that_mounts_its_volume(app: Application) -> None:
+    await backed_up(app)
+    await rescued(app)
+    container = {"Image": "web:1", "Mounts": [{"Type": "volume", "Source": "rescue_data", "Target": "/data"}]}
+    job = {
+        "Name": "load",
+        "Labels": {OWNER_LABEL: "ended"},
+        "Mode": {"Replicated": {"Replicas": 0}},
+        "TaskTemplate": {"ContainerSpec": container},
+    }
+    id = await app.manager.create_service(job)
+    await remove(app)
+    await app.manager.remove_service(id)
+    await app.sim.clock.sleep(120)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert not app.copies("rescue_data")
+
+
+@with_application
+async def test_a_removal_waits_for_a_silent_node_that_may_have_a_volume_without_a_pin(app: Application) -> None:
+    app.db["volumes"] = [*app.db["volumes"], "cache:/cache"]
+    app.file["volumes"]["cache"] = {"x-skep": {"disposable": True}}
+    await backed_up(app)
+    await rescued(app)
+    assert app.copies("rescue_cache")
+    pins = app.core.rescues.planner.cluster_volumes.pins
+    look_for = pins.look_for
+
+    async def silent(cluster: str, volume: str, nodes: Any) -> Any:
+        seen = await look_for(cluster, volume, nodes)
+        errors = dict.fromkeys(seen.has, "no response")
+        return replace(seen, has=frozenset(), errors=errors) if volume == "rescue_cache" else seen
+
+    with patch.object(pins, "look_for", silent):
+        await remove(app)
+    await app.sim.clock.sleep(120)
+    assert await app.core.catalog.get(RESCUE) is None
+    assert not app.copies("rescue_cache")
+
+
+@pytest.mark.parametrize("step", ["load", "dump"])
+def test_a_failed_restore_or_backup_is_no_problem_after_the_removal(step: str) -> None:
+    async def test(app: Application) -> None:
+        await backed_up(app)
+        app.databases.failures[step] = (1, "broken")
+        if step == "load":
+            await start(app)
+        else:
+            await rescued(app)
+            await app.core.sets.start(StackTransferRequest(BACKUP, "rescue", "ann"))
+        assert (await app.core.sets.get("rescue", wait_s=3600)).state == "failed"
+        assert not await app.problems()
+        await remove(app)
+        assert not await app.problems()
+
+    with_application(test, overview=True)()

@@ -19,6 +19,7 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.sets.gaps import GapFinder
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
+from skep.model.app_jobs import OWNER_LABEL
 from skep.model.copy_marks import CopyState, marked
 from skep.model.engine import Container, Node
 from skep.model.errors import (
@@ -544,13 +545,18 @@ class Volumes:
             manager = await self._clusters.manager(cluster)
             survey = await self._survey(cluster, manager)
             site = survey.site(volume)
-            if site.services or survey.data.users(volume):
+            users = survey.data.users(volume)
+            if job := next((user for user in users if OWNER_LABEL in user.labels), None):
+                raise RefusedError(f"job {job.name} still mounts it")
+            if site.services or users:
                 return
             await self._require_idle(request, cluster, [volume])
             seen = await self._pins.look_for(cluster, volume, survey.data.nodes)
             if site.node and site.node.id not in seen.has | seen.lacks:
                 way_out = f"To give the volume up, run `skep volume rm {volume} --yes`"
                 raise UnavailableError(f"skep cannot reach node {site.node.name}. {way_out}")
+            if not site.node and (silent := next((node for node in survey.data.nodes if node.id in seen.errors), None)):
+                raise UnavailableError(f"cannot look for it on node {silent.name}: {seen.errors[silent.id]}")
             holders = [node for node in survey.data.nodes if node.id in seen.has]
             doomed = [node for node in holders if await self._has_labels(cluster, node, volume, labels)]
             for node in doomed:

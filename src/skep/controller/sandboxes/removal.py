@@ -1,7 +1,7 @@
-"""Deletes the volumes of a sandbox that is being removed."""
+"""Deletes the volumes of a sandbox that is being removed, and forgets its failures."""
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.operations.volumes import Volumes
@@ -10,6 +10,8 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.sandboxes import SANDBOX_LABEL
+from skep.model.sets import StoredStackTransfers
+from skep.model.transfers import TransferState
 from skep.model.volume_views import VolumeRequest
 from skep.planner.backups.reports import subject_of
 from skep.planner.sandboxes.guards import own_volumes
@@ -38,4 +40,11 @@ class SandboxRemoval:
                 await self.volumes.discard(VolumeRequest(volume, who, cluster), {SANDBOX_LABEL: name})
             except (NotReadyError, RefusedError, UnavailableError) as error:
                 return f"volume {volume} is not deleted yet: {error}"
+        await self.transfers.records.change(name, _without_failures)
         return ""
+
+
+def _without_failures(document: StoredStackTransfers) -> StoredStackTransfers:
+    """The history without its failures, which would become problems as soon as no sandbox has the name."""
+    kept = (one for one in document.transfers if one.is_unfinished or one.transfer.state is not TransferState.FAILED)
+    return replace(document, transfers=tuple(kept))
