@@ -114,6 +114,7 @@ def test_paths_of_one_name_and_their_holds_are_no_obstacle():
 def test_a_name_that_another_service_has_too_is_not_held():
     twin = {"Name": "other_web", "TaskTemplate": {"Networks": [{"Target": "proxy", "Aliases": ["Shop_Web"]}]}}
     assert obstacle(SHOP, twin).startswith("other_web also has the name shop_web")
+    assert obstacle(SHOP, {**twin, "Labels": {"skep.sandbox": "other"}}) == ""
 
 
 @pytest.mark.parametrize("suffix", ["", "@swarm"])

@@ -15,6 +15,7 @@ from skep.model.engine import constraints_of, is_global
 from skep.model.holds import is_carrier
 from skep.model.json import JsonObject, number_at, object_at, value_at
 from skep.model.routers import RANKS_ABOVE, has_health_check, router_labels
+from skep.model.sandboxes import SANDBOX_LABEL
 from skep.model.service_update import replaces_tasks
 from skep.model.stack import ServiceOptions
 from skep.planner.holds.routers import rules_of
@@ -77,7 +78,7 @@ def hold_obstacle(before: JsonObject, after: JsonObject, options: ServiceOptions
     before, after: the service's specs. `options` belong to `after`.
     others: the specs of all other services of the Swarm, with its proxies.
     """
-    services = [spec for spec in others if not is_carrier(object_at(spec, "Labels"))]
+    services = [spec for spec in others if _may_get_requests(object_at(spec, "Labels"))]
     service = str(after["Name"])
     reasons = (
         *_own_obstacles(before, after, options),
@@ -85,6 +86,11 @@ def hold_obstacle(before: JsonObject, after: JsonObject, options: ServiceOptions
         *(reason for spec in services for reason in _neighbour_obstacles(service, options, reachable(spec, {}))),
     )
     return next(iter(reasons), "")
+
+
+def _may_get_requests(labels: JsonObject) -> bool:
+    """Whether a service is no carrier of a hold, and no part of a sandbox, whose names no proxy can look up."""
+    return not is_carrier(labels) and SANDBOX_LABEL not in labels
 
 
 def may_route_to(text: str, service: str, options: ServiceOptions) -> bool:
