@@ -105,7 +105,7 @@ def test_the_services_return_on_the_new_data_and_the_old_is_saved(shop: Shop, re
     eventually(lambda: shop.laptop.call("skep", "stack", "wait", "shop", "restore").returncode, 0, poll_s=5)
     assert shop.versions() == {"saved"}
     eventually(shop.leftovers, [])
-    shop.follow(re.findall(r"^skep (.*)", shop.laptop.skep("stack", "wait", "shop", "restore"), re.MULTILINE))
+    shop.follow(re.findall(r"^skep ([^&\n]*)", shop.laptop.skep("stack", "wait", "shop", "restore"), re.MULTILINE))
     assert shop.versions() == {f"later-{rename}"}
 
 

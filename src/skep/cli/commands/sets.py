@@ -240,7 +240,9 @@ class _Requests(TransferRequests[StackTransfer, StackTransferPlanView]):
         if ended["undo"]:
             yield "To return to the replaced data, without anything written since this restore, run:"
             indent = INDENT if sys.stdout.isatty() else ""  # an indented command is never broken
-            yield from (indent + site_command(command) for command in ended["undo"])
+            *first, last = map(site_command, ended["undo"])
+            yield from (f"{indent}{command} &&" for command in first)  # after a failure, no service starts on a mix
+            yield indent + last
 
 
 class _RescueRequests(_Requests):

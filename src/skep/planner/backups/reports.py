@@ -105,7 +105,7 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
                 suggest.restore_volume(item.volume, repository=transfer.repository, at=at, yes=True, wait=True)
             )
     stack = transfer.stack
-    return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack}") if commands else ()
+    return (f"skep stack stop {stack} --wait", *commands, f"skep stack start {stack} --wait") if commands else ()
 
 
 def last_scheduled_notes(newest: BackupSet | Snapshot, backups: Iterable[BackupSet | Snapshot]) -> list[str]:
