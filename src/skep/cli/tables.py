@@ -265,7 +265,8 @@ def objects(status: Status) -> list[KeyView]:
 def detail_text(view: KeyView, state: str, results: str) -> str:
     """The DETAIL of an object: the explanation of its `state`, the `results` of its domains, and its own remarks."""
     completion = "Completed" if _has_completed(view) else ""
-    parts = (state, _unavailable_nodes(view), completion, results, _orphans(view))
+    origin = f"sandbox of {sandbox['of']}" if (sandbox := view.get("sandbox")) else ""
+    parts = (origin, state, _unavailable_nodes(view), completion, results, _orphans(view))
     return _with_age(view, "; ".join(filter(None, parts)))
 
 

@@ -110,7 +110,10 @@ def test_it_can_write_no_data_of_the_original() -> None:
 def test_its_plan_names_what_it_lacks() -> None:
     rescue = rescue_of("web")
     plan = rescue.plan(rescue.share_of(BACKUP), "offsite", [])
-    assert plan.steps[1:] == ("restore the data of old-uploads into rescue_old-uploads", "start rescue_web")
+    assert plan.steps[1:] == (
+        "restore old-uploads from backup 01234567 of 2001-09-09T01:46:40Z into rescue_old-uploads",
+        "start rescue_web",
+    )
     for text in ("rescue_share starts empty", "does not mount /srv/exports", "does not mount /var/run/docker.sock"):
         assert text in " ".join(plan.notes)
 

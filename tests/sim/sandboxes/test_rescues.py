@@ -67,7 +67,7 @@ async def test_a_rescue_gets_the_backup_and_its_removal_leaves_only_the_original
     before = inventory(app)
     tasks = app.tasks()
     plan = await app.core.rescues.plan("rescue", REQUEST)
-    assert "restore the data of shop_data into rescue_data" in plan.steps
+    assert plan.steps[1].endswith(" into rescue_data")
     assert inventory(app) == before
 
     await rescued(app)

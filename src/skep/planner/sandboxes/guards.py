@@ -23,8 +23,10 @@ def taken_text(stored: StackSpec, *, is_removed: bool) -> str:
     if is_removed:
         return f"stack {name} is still being removed. Try again, or choose another name"
     if sandbox := stored.contents.sandbox:
-        removal = suggest.remove_rescue(name)
-        return f"{name} is a rescue of stack {sandbox.of}. Choose another name, or delete its data with `{removal}`"
+        return (
+            f"{name} is a rescue of stack {sandbox.of}, and `skep wait stack/{name}` waits until it runs. "
+            f"Choose another name, or delete its data with `{suggest.remove_rescue(name)}`"
+        )
     return f"stack {name} exists. Choose another name"
 
 

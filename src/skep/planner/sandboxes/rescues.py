@@ -13,6 +13,7 @@ from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet
 from skep.model.builds import is_build
 from skep.model.databases import SERVERS, Database
+from skep.model.durations import time_text
 from skep.model.errors import RefusedError
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at, without
 from skep.model.remarks import Remark
@@ -105,9 +106,10 @@ class Rescue:
     def plan(self, backup: BackupSet, repository: str, remarks: Sequence[Remark]) -> StackTransferPlanView:
         """The plan for this `share_of` a backup."""
         services = ", ".join(f"{self.name}_{name}" for name in self.services)
+        source = f"backup {backup.id[:ID_SHOWN]} of {time_text(backup.time_s)}"
         steps = (
             f"create stack {self.name} as a sandbox of {self.original.name}, with a closed network",
-            *(f"restore the data of {part.volume} into {self.volumes[part.volume]}" for part in backup.parts),
+            *(f"restore {part.volume} from {source} into {self.volumes[part.volume]}" for part in backup.parts),
             f"start {services}",
         )
         return StackTransferPlanView(
