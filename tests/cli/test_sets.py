@@ -32,7 +32,7 @@ SET = SetView(RESTORE.set_id, RESTORE.set_s, "offsite", PARTS, 2**20, 3, "schedu
     [
         (BACKED_UP, "down for 3s.\nTo restore it, run: skep stack restore shop --at 5e7a0000 --from offsite"),
         (RESTORED, "Stack shop is restored from backup 5e7a0000 of 2027-01-15 05:13:20Z."),
-        (replace(RESTORED, undo=("first", "second")), "this restore, run:\nfirst\nsecond"),
+        (replace(RESTORED, undo=("first", "second")), "this restore, run:\nfirst &&\nsecond"),
         (DRILLED, "Z: verified, restored in 42s."),
         (replace(DRILLED, proof=Proof.FILES), "Z: files restored in 42s."),
     ],
