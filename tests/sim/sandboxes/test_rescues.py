@@ -86,6 +86,8 @@ async def test_a_rescue_gets_the_backup_and_its_removal_leaves_only_the_original
     await rescued(app, selected=())
     assert app.content("rescue_uploads").rows == app.sealed()[-1][UPLOADS].rows
     assert app.runs_on("rescue_web")
+    await remove(app)
+    assert inventory(app) == before
 
 
 @with_application

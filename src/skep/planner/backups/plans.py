@@ -165,8 +165,10 @@ def item_with_home(survey: VolumeSurvey, volume: str) -> TransferItem:
     """The item for a volume, with its home, and the labels with which its service would have created it."""
     pin = survey.site(volume).pin
     labels = _declared_labels(survey.specs, volume)
-    for service in survey.data.users(volume):
-        for mount in map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts")):
+    # A workload's fields lack the labels of Docker and skep, and a stack's service may not exist yet.
+    bodies = [spec.stack.body for spec in survey.specs if spec.stack]
+    for body in (*bodies, *(service.spec for service in survey.data.users(volume))):
+        for mount in map(object_at, list_at(body, "TaskTemplate", "ContainerSpec", "Mounts")):
             if mount.get("Source") == volume:
                 labels |= {name: str(value) for name, value in object_at(mount, "VolumeOptions", "Labels").items()}
     item = TransferItem(volume, pin.node_id if pin else "", pin.node_name if pin else "", tuple(sorted(labels.items())))
