@@ -47,7 +47,7 @@ def start_workload(client: Client, name: str, **options: Any) -> None:
     _send(client, "start", path_of("workload", name), **options)
 
 
-def restart_stack(client: Client, name: str, **options: Any) -> None:
+def restart_stack(client: Client, name: str, timeout_s: float, **options: Any) -> None:
     """Replace the replicas of a stack's services.
 
     Restarts all services, or the given ones, each at its own pace. Skips jobs and stopped services.
@@ -58,8 +58,8 @@ def restart_stack(client: Client, name: str, **options: Any) -> None:
       skep stack restart shop --dry-run
       skep stack restart shop web --wait
     """
-    await_watch(client, name, options["timeout_s"])
-    _send(client, "restart", path_of("stack", name), **options)
+    await_watch(client, name, timeout_s)
+    _send(client, "restart", path_of("stack", name), timeout_s=timeout_s, **options)
 
 
 def stop_stack(client: Client, name: str, **options: Any) -> None:

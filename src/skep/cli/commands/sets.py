@@ -52,6 +52,7 @@ def restore(
     source_stack: str | None,
     any_version: bool,
     form: str,
+    timeout_s: float,
     **options: Any,
 ) -> None:
     """Restore the volumes of a stack, or of some services.
@@ -87,12 +88,12 @@ def restore(
     if as_name:
         _require_rescue(as_name, source_stack)
         fields |= {"name": as_name, "force": True}  # it replaces no data, so nothing is asked
-        _RescueRequests(client, name, form).start("rescue", fields, always_asks=True, **options)
+        _RescueRequests(client, name, form).start("rescue", fields, always_asks=True, timeout_s=timeout_s, **options)
         return
     source = source_stack.removeprefix("stack/") if source_stack else None
     fields |= {"force": confirmed, "noSave": no_save, "sourceStack": source}
-    await_watch(client, name, options["timeout_s"] or math.inf)
-    _Requests(client, name, form).start("restore", fields, always_asks=True, **options)
+    await_watch(client, name, timeout_s or math.inf)
+    _Requests(client, name, form).start("restore", fields, always_asks=True, timeout_s=timeout_s, **options)
 
 
 def _require_rescue(name: str, source_stack: str | None) -> None:
