@@ -104,7 +104,7 @@ class TransferRequests(ABC, Generic[SomeTransfer, SomePlan]):
         if asks:
             ask()
             body |= {"force": has_losses}
-        if plan["kind"] == "restore" and (asks or (always_asks and self.form == "table")):
+        if kind in ("restore", "rescue") and (asks or (always_asks and self.form == "table")):
             body |= self.planned_source(plan)
         started: SomeTransfer = self.client.post(self.path(kind), body, ASK_S)
         if wait or started["state"] == "skipped":
