@@ -87,6 +87,9 @@ ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD}
 OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
 """`tests/sim/data/test_fills.py` has these."""
 
+OF_REMOVALS = {RiskKind.RESCUE_DELETED}
+"""No deploy has these. `tests/sim/sandboxes/test_rescues.py` has them."""
+
 IN_CI = {*zip(LOSSES, cycle(ROADS), cycle(KINDS), strict=False)}
 
 
@@ -149,6 +152,7 @@ def test_the_table_has_each_blocking_risk() -> None:
         *LOSSES,
         *ELSEWHERE,
         *OF_FILLS,
+        *OF_REMOVALS,
     }
 
 
