@@ -598,7 +598,7 @@ COMMANDS = (
         "add:add",
         [
             argument("name", metavar="NAME"),
-            argument("directory", metavar="DIR", completes="file", unless=("update",)),
+            argument("directory", metavar="DIR", completes="file", unless=("update", "sandbox_of")),
             switch("update", "--update", help="Take over the project's changes. DIR is needed only if it has moved."),
             option(
                 "files",
@@ -608,6 +608,20 @@ COMMANDS = (
                 many=True,
                 completes="file",
                 help="Compose file in DIR. Repeat it to merge several.",
+            ),
+            option(
+                "sandbox_of",
+                "--sandbox-of",
+                metavar="STACK",
+                completes="stack",
+                help="Make a closed copy of this stack, such as staging. It takes no DIR.",
+            ),
+            option(
+                "inherited",
+                "--inherit",
+                metavar="NAME",
+                many=True,
+                help="Give the sandbox this encrypted variable or secret of its original.",
             ),
             option("domain", "--domain", metavar="NAME", help="Serve the project at this domain."),
             option("service", "--service", metavar="NAME", help="Service that gets the domain."),
@@ -725,6 +739,7 @@ COMMANDS = (
         [
             argument("names", metavar="[STACK]...", many=True, required=False, completes="stack"),
             *ASKING,
+            option("as_name", "--as", metavar="NAME", help="Run a sandbox as the preview NAME."),
             switch("no_build", "--no-build", help="Keep the running builds. Needs no source."),
             switch("no_watch", "--no-watch", help="End once the new version serves. The server goes on watching it."),
             switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer copy of the folder."),

@@ -8,7 +8,7 @@ from skep.cli.responses import DescriptionView
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
-from skep.installation.stack_files import read_records, stack_reader
+from skep.installation.stack_files import read_records, sandbox_names, sandbox_reader, stack_reader
 from skep.model.errors import SkepError
 from skep.model.stack_records import by_name
 
@@ -34,11 +34,13 @@ def _advice(client: Client, folder: Folder, name: str) -> str:
     [view] = fetch_records(client, folder.marker.name, [name])
     if not view.mark:
         return ""
-    read = stack_reader(folder, Secrets.unlock(folder), named=[name])
+    secrets = Secrets.unlock(folder)
+    is_sandbox = name in sandbox_names(folder)
+    read = sandbox_reader(folder, secrets, name, name) if is_sandbox else stack_reader(folder, secrets, named=[name])
     [stack] = (stack for stack in read(by_name(view.delivered) or read_records(folder)) if stack.spec.name == name)
     if stack.mark == view.mark:
         return ""
-    if has_source(folder):
+    if has_source(folder) and not is_sandbox:
         return "commit and push it"
     return f"run `skep deploy {name} --no-build`" if stack.stack.builds else f"run `skep deploy {name}`"
 

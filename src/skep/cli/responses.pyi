@@ -1443,11 +1443,18 @@ class RunPlanView(TypedDict):
 
 RunState: TypeAlias = Literal["starting", "running", "succeeded", "failed", "cancelled", "missed", "skipped"]
 
+SandboxKind: TypeAlias = Literal["rescue", "staging", "preview"]
+
 class SandboxView(TypedDict):
-    """A closed copy `of` another stack. `createdSeconds` is a wall time."""
+    """A closed copy `of` another stack. `folder` has its file, and is empty for a rescue.
+
+    `createdSeconds` and `deployedSeconds` are the wall times of its oldest kept revision and of its newest one."""
 
     of: str
+    kind: SandboxKind
+    folder: str
     createdSeconds: float
+    deployedSeconds: float
 
 class ScheduleView(TypedDict):
     """The schedule of a workload. `overlap` is skip, allow or replace.

@@ -9,7 +9,6 @@ A deploy never updates the copies: CI could not commit them, and a rebuild would
 import hashlib
 import json
 import os
-import posixpath
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
@@ -19,7 +18,7 @@ from skep.installation.add_record import AddRecord, parse_mapping
 from skep.installation.checkout import git_output
 from skep.installation.folder import display_path
 from skep.model.errors import Fault, RefusedError
-from skep.model.folder import COPIES_FILE, GENERATED_FILE
+from skep.model.folder import COPIES_FILE, GENERATED_FILE, STACK_FILE_NAMES, STACKS
 from skep.model.user_text import decode
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.folder import FolderStack
@@ -117,7 +116,7 @@ def update_command(stack: str) -> str:
 
 def outdated_copies(root: Path, stack: FolderStack) -> Iterator[Fault]:
     """A warning for each copy that the stack reads, and whose original has changed. `root` is the installation."""
-    home = posixpath.dirname(stack.file)
+    home = f"{STACKS}/{stack.owner}"
     try:
         origins = decode_origins(read_limited(root / home / COPIES_FILE))
     except FileNotFoundError:
@@ -128,7 +127,7 @@ def outdated_copies(root: Path, stack: FolderStack) -> Iterator[Fault]:
         return
     record = _record_in(root / home)
     for copy in _outdated(root, stack, origins, record):
-        advice = _advice(copy, stack.spec.name, root / stack.file, has_layers=record is not None)
+        advice = _advice(copy, stack.owner, _stack_file(root / home), has_layers=record is not None)
         yield Fault(f"{_change(copy)}, but skep deploys this copy. {advice}", file=str(copy.copy.relative_to(root)))
 
 
@@ -136,15 +135,19 @@ def require_current(root: Path, stacks: Iterable[FolderStack]) -> None:
     """Raise RefusedError if a build would put a project's new code under an old copy of its Compose file."""
     refusals = []
     for stack in stacks:
-        home = (root / stack.file).parent
+        home = root / STACKS / stack.owner
         record = _record_in(home)
         if record is None or not _builds_from(root, stack, _resolved(home, record.project)):
             continue
         for copy in _outdated(root, stack, read_origins(home), record):
             if copy.copy.relative_to(home).as_posix() in record.versions:
-                refusals.append(_refusal(copy, stack.spec.name, home))
+                refusals.append(_refusal(copy, stack.owner, home))
     if refusals:
         raise RefusedError("\n".join(refusals))
+
+
+def _stack_file(home: Path) -> Path:
+    return next(home / name for name in STACK_FILE_NAMES if (home / name).exists())
 
 
 def _record_in(home: Path) -> AddRecord | None:
@@ -168,7 +171,7 @@ def _outdated(
     root: Path, stack: FolderStack, origins: Mapping[str, Origin], record: AddRecord | None
 ) -> Iterator[_Outdated]:
     """The outdated copies that the stack reads. A computer that lacks the project has none."""
-    home = posixpath.dirname(stack.file)
+    home = f"{STACKS}/{stack.owner}"
     if record and not os.path.isdir(_resolved(root / home, record.project)):  # noqa: PTH112 - pathlib may raise
         return
     for name, origin in origins.items():

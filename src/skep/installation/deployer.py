@@ -56,6 +56,7 @@ class Deployer:
 
     With `records_on_servers`, the serial guards only the folder's files, so the preview decides whether it counts.
     With `builds_early`, the build does not wait for the text of the plan, and no question is asked before it.
+    The deploy of a sandbox has no `holder`. It takes no lock and writes no stamp, so it never waits for the site's.
     """
 
     folder: Folder
@@ -75,14 +76,14 @@ class Deployer:
             if address == self.wanted.managers[0]:
                 self.release.begin_login(visit.targets[address])
 
-        visit = HostVisit(
-            self.folder, self.connect, self.holder, locks=not is_dry, on_locked=begin_login, is_brief=True
-        )
+        locks = bool(self.holder) and not is_dry
+        visit = HostVisit(self.folder, self.connect, self.holder, locks=locks, on_locked=begin_login, is_brief=True)
         async with visit:
             survey = await self._survey(visit, consent)
             plan = self.release.preview([visit.targets[host.address] for host in serving(survey)])
             preview = plan.preview
-            if not preview.is_code_only:
+            is_guarded = bool(self.holder) and not preview.is_code_only
+            if is_guarded:
                 _refuse(serial_refusal(survey))
             usable = [host for host in visit.own if host.has_engine]
             builds = await self.builder.plan(usable, visit.hosts, needs_all=False)
@@ -107,9 +108,10 @@ class Deployer:
                     plan.announce_builds()
                 has_built = bool(builds.builder) and await self.builder.build(visit.hosts[builds.builder])
             has_changes = has_built or preview.content_differs
-            if has_changes and not preview.is_code_only:  # a needless stamp would outdate all other copies
+            if has_changes and is_guarded:  # a needless stamp would outdate all other copies
                 await self._stamp(visit, preview)
-            self.release.deliver(lambda: require_lock(visit.hosts[host.address] for host in visit.own))
+            own = [visit.hosts[host.address] for host in visit.own]
+            self.release.deliver(lambda: require_lock(own) if locks else None)
         return has_changes
 
     async def _build_beside(self, plan: ReleasePlan, show: Callable[[Sections], None], host: Host) -> bool:

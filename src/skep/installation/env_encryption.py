@@ -81,10 +81,10 @@ def prove_encryption(secrets: Secrets, stack: str, content: bytes) -> None:
     if path.is_symlink():
         raise RefusedError(f"{display_path(path)} is a link, whose target would stay plain: replace it by a copy")
     cluster = secrets.folder.marker.name
-    before, broken = read_folder(_with_plain_file(secrets, stack, content), cluster)
+    before, broken = read_folder(_with_plain_file(secrets, stack, content), cluster, sandboxes=[stack])
     if stack in broken:
         raise InvalidError([*broken[stack], Fault("nothing was encrypted: correct the stack first")])
-    after, faults = read_folder(with_secret(secrets, stack, content), cluster)
+    after, faults = read_folder(with_secret(secrets, stack, content), cluster, sandboxes=[stack])
     found = [fault for name in faults if name not in broken for fault in faults[name]]
     found += _changes(before, after)
     if found:

@@ -8,6 +8,7 @@ from skep.installation.copies import outdated_copies
 from skep.installation.folder import Folder
 from skep.installation.machines import unused_logins
 from skep.installation.secrets import secret_names
+from skep.installation.stack_files import sandbox_names
 from skep.model.errors import Fault
 from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.specs.compose.folder import FolderStack
@@ -27,7 +28,7 @@ def ignored_parts(folder: Folder, stacks: Sequence[FolderStack], skipped: Collec
         if path.name != STACKS and path.name.lower() in (STACKS, "stack") and path.is_dir():
             yield Fault(f"rename it to {STACKS}: it is ignored, so its stacks are not deployed", file=path.name)
     read = files_of(stacks)
-    read |= {f"{SECRETS}/{name}{ENV_SECRET}{SUFFIX}" for name in skipped}
+    read |= {f"{SECRETS}/{name}{ENV_SECRET}{SUFFIX}" for name in (*skipped, *sandbox_names(folder))}
     targets = {Path(os.path.realpath(folder.path / file)) for file in read}
     for file in (ENV_FILE, f"{STACKS}/{ENV_FILE}"):
         if (folder.path / file).is_file() and (folder.path / file).resolve() not in targets:

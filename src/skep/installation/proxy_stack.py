@@ -20,6 +20,7 @@ from skep.model.proxy_settings import (
     label_lines,
     transports_lines,
 )
+from skep.model.sandboxes import SANDBOXES_NETWORK
 
 PROXY_FILE = "stacks/proxy/compose.yaml"
 DNS_ADVICE = (
@@ -78,7 +79,7 @@ services:
     ports:  # in host mode, applications see their visitors' IPv4 addresses
       - {{target: 80, published: 80, mode: host}}
       - {{target: 443, published: 443, mode: host}}
-    networks: [proxy]
+    networks: [proxy, {sandboxes}]
     dns_opt: ["{own_names_option}"]  # a waiting request never goes to a namesake outside the Swarm
     dns_search: ["{no_search_domain}"]  # nor does a login's request
     configs:
@@ -114,6 +115,9 @@ services:
 networks:
   proxy:
     name: proxy
+  {sandboxes}:  # staging and previews get their visitors here, and have no way out
+    name: {sandboxes}
+    internal: true
 
 volumes:
   certificates:  # each manager has its own, and a new one orders new certificates
@@ -129,6 +133,7 @@ def proxy_stack(email: str) -> str:
     flag = f"--certificatesResolvers.letsencrypt.acme.email={email}"
     return _STACK.format(
         email_flag=json.dumps(flag.replace("$", "$$"), ensure_ascii=False),
+        sandboxes=SANDBOXES_NETWORK,
         quick_reload_flag=QUICK_RELOAD_FLAG,
         files_flag=FILES_FLAG,
         https_flag=HTTPS_FLAG,

@@ -14,11 +14,14 @@ from ruamel.yaml.util import load_yaml_guess_indent
 from skep.installation.folder import display_path, writing
 from skep.installation.projects.own_file import StackText
 from skep.installation.secrets import Secrets
-from skep.installation.stack_files import stack_reader
+from skep.installation.stack_files import sandbox_names, stack_reader
 from skep.model.errors import RefusedError
 from skep.model.folder import GENERATED_FILE
+from skep.model.json import JsonObject
 from skep.model.proxy_settings import NO_SEARCH_DOMAIN, TRANSPORTS, TRANSPORTS_CONFIG
+from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.planner.doctor.proxy_lines import ProxyLines, missing_lines
+from skep.planner.stacks.objects import references
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.planner.urls.proxy_abilities import reads_swarm
 from skep.specs.compose.folder import FolderStack
@@ -43,6 +46,8 @@ def plan_proxy_update(secrets: Secrets, name: str) -> ProxyUpdate | None:
     """The update of this stack, or None unless the user has written it, and it has a Traefik. Raises a SkepError."""
     home = secrets.folder.stacks_path / name
     path = home / "compose.yaml"
+    if name in sandbox_names(secrets.folder):
+        raise RefusedError(f"{name} is a sandbox, which follows the files of its original. Update that stack")
     if not path.is_file() or (home / GENERATED_FILE).exists() or StackText(path.read_bytes()).included_copies():
         return None
     stack = next(one for one in stack_reader(secrets.folder, secrets, named=[name])() if one.spec.name == name)
@@ -53,7 +58,30 @@ def plan_proxy_update(secrets: Secrets, name: str) -> ProxyUpdate | None:
     before = path.read_text("utf-8-sig")
     needed = {service: lines for service, lines in found.items() if lines.restarts or lines.labels}
     after = with_lines(before, needed, display_path(path)) if needed else before
-    return ProxyUpdate(stack, path, before, after, any(lines.restarts for lines in needed.values()))
+    apart = [one.name for one in services if one.name in found and not reaches_sandboxes(one.body)]
+    after = with_sandboxes_network(after, apart, display_path(path)) if apart else after
+    return ProxyUpdate(stack, path, before, after, bool(apart) or any(lines.restarts for lines in needed.values()))
+
+
+def reaches_sandboxes(service: JsonObject) -> bool:
+    """Whether the service with this spec joins the network of the sandboxes' domains."""
+    return ("network", SANDBOXES_NETWORK) in references(service)
+
+
+def with_sandboxes_network(text: str, services: Iterable[str], file: str) -> str:
+    """The text of a stack file in which these services join the sandboxes' network. Raises RefusedError."""
+    yaml = _like(text)
+    document = yaml.load(text)
+    for name in services:
+        networks = document.get("services", {}).get(name, {}).get("networks")
+        if not networks:
+            raise RefusedError(f"skep cannot update {name} in {file}: it has no `networks` in that file")
+        if isinstance(networks, list):
+            networks.append(SANDBOXES_NETWORK)
+        else:
+            networks[SANDBOXES_NETWORK] = {}
+    document.setdefault("networks", {}).setdefault(SANDBOXES_NETWORK, {"name": SANDBOXES_NETWORK, "internal": True})
+    return _dumped(yaml, document)
 
 
 def with_lines(text: str, needed: Mapping[str, ProxyLines], file: str) -> str:

@@ -11,6 +11,7 @@ from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.specs.compose.env_edits import EnvText, needs_quotes
 from skep.specs.compose.folder import read_folder
 from skep.specs.compose.reader import Stack
+from skep.specs.compose.sandbox_values import INHERIT_PATH
 from skep.specs.compose.templates import stays_text
 from skep.system.files import lock_folder
 
@@ -38,15 +39,17 @@ class EnvChange:
 
 
 class _Reading:
-    """The folder's stacks, or `only` some, if the file had this content.
+    """The folder's stacks, or `only` some, if the file had this content. No sandbox counts, apart from `stack`.
 
     dependents: the stacks that another content may change. These read the file, or are invalid.
     """
 
     def __init__(
-        self, secrets: Secrets, file: VariableFile, content: bytes, only: Collection[str] | None = None
+        self, secrets: Secrets, stack: str, file: VariableFile, content: bytes, only: Collection[str] | None = None
     ) -> None:
-        stacks, self.errors = read_folder(file.folder_with(secrets, content), secrets.folder.marker.name, only=only)
+        files = file.folder_with(secrets, content)
+        stacks, self.errors = read_folder(files, secrets.folder.marker.name, only=only, sandboxes=[stack])
+        self.stack = stack
         self.dependents = {*self.errors, *(read.spec.name for read in stacks if _reads(read.stack, file))}
         self.only = only
         self.results = {read.spec.name: (read.mark, read.stack.builds) for read in stacks}
@@ -74,14 +77,14 @@ def change_variables(secrets: Secrets, stack: str, values: Values, file: Variabl
     path = secrets.folder.path / file.name
     with writing(path), lock_folder(secrets.folder.stacks_path):
         old, text = file.read()
-        before = _Reading(secrets, file, old)
+        before = _Reading(secrets, stack, file, old)
         others = {name: found for name, found in before.other_files.get(stack, {}).items() if name != file.name}
         _refuse(list(_misplaced([name for name in values if values[name] is None], text, others)))
         _refuse(list(_input_errors(text, values, display_path(path))))
         new = text.changed(values).encode()
         if len(new) > VALUE_BYTES_MAX:
             raise RefusedError(f"the variables of a stack may have at most {VALUE_BYTES_MAX} bytes, like each secret")
-        after = _Reading(secrets, file, new, {stack, *before.dependents})
+        after = _Reading(secrets, stack, file, new, {stack, *before.dependents})
         _refuse([error for name, errors in after.errors.items() if name not in before.errors for error in errors])
         _refuse(list(_arrival_errors(after, stack, values)))
         unused = [] if stack in after.errors else _unused(secrets, file, text, values, after)
@@ -122,7 +125,7 @@ def _input_errors(text: EnvText, values: Values, file: str) -> Iterator[Fault]:
 def _arrival_errors(after: _Reading, stack: str, values: Values) -> Iterator[Fault]:
     """The errors of values that need quotes. Docker's `env_file` takes those for a part of the value."""
     quoted = {name: value for name, value in values.items() if value and needs_quotes(value)}
-    if quoted and stack in after.errors:
+    if quoted and any(error.path != INHERIT_PATH for error in after.errors.get(stack, ())):
         yield from after.errors[stack]
         yield Fault(f"correct the stack first, so that skep can check how it reads {', '.join(quoted)}")
     for name, value in quoted.items():
@@ -142,7 +145,7 @@ def _unused(secrets: Secrets, file: VariableFile, text: EnvText, values: Values,
 
     def has_effect(names: list[str]) -> bool:
         without = text.changed({**values, **dict.fromkeys(names)}).encode()
-        return _Reading(secrets, file, without, after.only).results != after.results
+        return _Reading(secrets, after.stack, file, without, after.only).results != after.results
 
     unreferenced = [name for name, value in values.items() if value is not None and not after.arrivals(name)]
     groups = [[name] for name in unreferenced if name.startswith("COMPOSE_")]

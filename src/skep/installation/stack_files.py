@@ -14,6 +14,7 @@ from skep.installation.git_conflicts import unmerged_files
 from skep.installation.hidden_code import with_hidden_code_warnings
 from skep.installation.secrets import Secrets
 from skep.model.build_record import Records
+from skep.model.defaults import OLD_DEFAULTS
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.model.remarks import Remark
@@ -21,7 +22,15 @@ from skep.model.restic import Repository
 from skep.planner.sets.usual_policy import Surroundings, on_new_swarm
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
-from skep.specs.compose.folder import OUTSIDE, FolderFiles, FolderStack, read_folder, recorded_builds
+from skep.specs.compose.folder import (
+    OUTSIDE,
+    FolderFiles,
+    FolderStack,
+    read_folder,
+    read_sandbox,
+    recorded_builds,
+    sandboxes_in,
+)
 from skep.specs.compose.host import FILE_BYTES_MAX
 from skep.specs.stack_service import workload_of
 from skep.system.files import open_input
@@ -37,7 +46,7 @@ class StackReader(Protocol):
 def read_stacks(
     folder: Folder, secrets: Secrets, repositories: Mapping[str, Repository] | None = None
 ) -> tuple[FolderStack, ...]:
-    """Read all stacks without a server. Raises InvalidError with the faults of all of them.
+    """Read all stacks but the sandboxes, without a server. Raises InvalidError with the faults of all of them.
 
     `repositories` are the names that backup policies may use. None leaves that check to the server.
     """
@@ -52,15 +61,35 @@ def stack_reader(
     So an edit during a build is not deployed without a plan. If stacks are `named`, only their errors are raised, and
     other stacks with errors are left out.
     """
-    files = folder_files(folder, secrets)
+    files = _frozen(folder_files(folder, secrets))
+    return lambda records=None: _checked_stacks(replace(files, records=records), folder, repositories, named)
+
+
+def sandbox_reader(folder: Folder, secrets: Secrets, source: str, name: str) -> StackReader:
+    """Like `stack_reader`, for the sandbox of the folder `source` alone, under this `name`."""
+    files = _frozen(folder_files(folder, secrets))
+
+    def read(records: Records | None = None) -> tuple[FolderStack, ...]:
+        return (read_sandbox(replace(files, records=records or {}), folder.marker.name, source, name),)
+
+    return read
+
+
+def _frozen(files: FolderFiles) -> FolderFiles:
+    """The same files, each of which is read only once, apart from the records of builds."""
     read_once = cache(files.read)
-    frozen = replace(
+    return replace(
         files,
         read=lambda path: files.read(path) if path == BUILDS_FILE else read_once(path),
         entries=cache(files.entries),
         secret=cache(files.secret),
     )
-    return lambda records=None: _checked_stacks(replace(frozen, records=records), folder, repositories, named)
+
+
+def sandbox_names(folder: Folder) -> list[str]:
+    """The folder's sandboxes, also those with errors. This needs no key."""
+    files = FolderFiles(partial(_read, folder), partial(_entries, folder), lambda _: None, lambda _: "", OLD_DEFAULTS)
+    return sandboxes_in(files)
 
 
 def read_records(folder: Folder) -> Records:
@@ -69,9 +98,12 @@ def read_records(folder: Folder) -> Records:
 
 
 def other_stacks(folder: Folder, named: Collection[str]) -> set[str]:
-    """The folder's stacks beside the `named` ones, also those with errors. Without names, there are no others."""
-    places = folder.stacks_path.glob("[!.]*/[!.]*") if named else ()
-    return {path.parent.name for path in places}.difference(named)
+    """The folder's stacks beside the `named` ones, also those with errors, but no sandbox. Empty without names."""
+    if not named:
+        return set()
+    return {path.parent.name for path in folder.stacks_path.glob("[!.]*/[!.]*")}.difference(
+        named, sandbox_names(folder)
+    )
 
 
 def _checked_stacks(
@@ -167,11 +199,15 @@ def folder_files(folder: Folder, secrets: Secrets) -> FolderFiles:
 
     return FolderFiles(
         read,
-        lambda place: [path.name for path in (folder.path / place).iterdir()],
+        partial(_entries, folder),
         lambda path: _secret(folder, folder.path / path, secrets),
         secrets.key.digest,
         folder.marker.defaults,
     )
+
+
+def _entries(folder: Folder, place: str) -> list[str]:
+    return [path.name for path in (folder.path / place).iterdir()]
 
 
 def _read(folder: Folder, name: str) -> bytes:

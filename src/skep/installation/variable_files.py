@@ -11,9 +11,9 @@ from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import Secrets, secret_names
 from skep.installation.stack_files import folder_files
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX, env_secret_file
+from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACK_FILE_NAMES, STACKS, SUFFIX, env_secret_file
 from skep.specs.compose.env_edits import EnvText, LiteralText, decode_variables
-from skep.specs.compose.folder import FILE_NAMES, FolderFiles, read_folder
+from skep.specs.compose.folder import FolderFiles, read_folder
 from skep.specs.compose.reader import Stack
 from skep.system.files import write_atomically
 
@@ -120,9 +120,10 @@ def find_file(folder: Folder, stack: str, word: str) -> VariableFile:
 
 def read_one_stack(folder: Folder, stack: str) -> Stack:
     """The stack as it is now. Raises a SkepError."""
-    stacks, faults = read_folder(folder_files(folder, Secrets.unlock(folder)), folder.marker.name, only=[stack])
+    files = folder_files(folder, Secrets.unlock(folder))
+    stacks, faults = read_folder(files, folder.marker.name, only=[stack], sandboxes=[stack])
     if not stacks:
-        raise InvalidError(faults.get(stack) or [Fault(f"has no {FILE_NAMES[0]}", file=f"{STACKS}/{stack}")])
+        raise InvalidError(faults.get(stack) or [Fault(f"has no {STACK_FILE_NAMES[0]}", file=f"{STACKS}/{stack}")])
     return stacks[0].stack
 
 

@@ -6,6 +6,16 @@ BUILDS_FILE = "builds.json"
 STACKS = "stacks"
 SECRETS = "secrets"
 
+STACK_FILE_NAMES = (
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+    "stack.yaml",
+    "stack.yml",
+)
+"""The names that the file in a stack's folder may have. The first is the usual one."""
+
 COPIES_FILE = "skep-copies.json"
 """In a stack's folder: the record of the files that `skep add` has copied from a project."""
 GENERATED_FILE = "generated.yaml"

@@ -17,6 +17,9 @@ LOGIN_PATH = "/.login"
 LOGIN_COOKIE = "__Host-skep-login"
 LOGIN_DAYS = 30
 
+PASSWORD_VARIABLE = "SANDBOX_PASSWORD"
+"""The variable in which `skep add` keeps the password of a sandbox."""
+
 PASSWORD_CHARS_MIN = 16
 """The digest has no salt, and Traefik limits no attempts."""
 

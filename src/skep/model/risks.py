@@ -73,6 +73,8 @@ class RiskKind(Enum):
     """A service loses the volume into which its files have just moved."""
     RESCUE_DELETED = auto()
     """A rescue is removed, with its volumes."""
+    SANDBOX_OPENED = auto()
+    """A sandbox that may have its original's data gets a way out."""
     SECOND_WRITER = auto()
     """Two containers would write a database's files at the same time."""
     BROKER_RENAMED = auto()

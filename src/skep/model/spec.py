@@ -8,6 +8,7 @@ from skep.model.backup_policy import BackupPolicy
 from skep.model.json import NULL, RawJson
 from skep.model.maintenance import MaintenancePolicy
 from skep.model.runs import TIMEOUT_S
+from skep.model.sandboxes import SandboxKind
 from skep.model.stack import LeftField, Overlap, ResolveImage, StackContents, StackOrigin
 
 Pairs = tuple[tuple[str, str], ...]
@@ -447,6 +448,11 @@ class StackSpec:
     @property
     def key(self) -> Key:
         return Key(Kind.STACK, self.name)
+
+    @property
+    def sandbox_kind(self) -> SandboxKind | None:
+        """None for a stack that is no sandbox."""
+        return self.contents.sandbox.kind(self.name) if self.contents.sandbox else None
 
 
 Spec = GroupSpec | WorkloadSpec | StackSpec

@@ -45,7 +45,7 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
         Backup=policy_document(contents.backup) if contents.backup else None,
         Defaults=contents.defaults.name,
         BackupOff=contents.backup_off,
-        Sandbox={"Of": contents.sandbox.of} if contents.sandbox else None,
+        Sandbox=_nonempty(Of=contents.sandbox.of, Folder=contents.sandbox.folder) if contents.sandbox else None,
     )
 
 

@@ -145,6 +145,7 @@ class SandboxPart(Properties):
     """The mark of a stack that is a closed copy of another."""
 
     of: Name
+    folder: Name | None = None
 
 
 class StackDocument(Properties):
@@ -174,7 +175,7 @@ class StackDocument(Properties):
             backup=self.backup.spec() if self.backup else None,
             defaults=DEFAULTS[self.defaults],
             backup_off=self.backup_off,
-            sandbox=Sandbox(self.sandbox.of) if self.sandbox else None,
+            sandbox=Sandbox(self.sandbox.of, self.sandbox.folder or "") if self.sandbox else None,
         )
         return StackSpec(
             self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image

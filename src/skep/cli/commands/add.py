@@ -5,6 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from skep.cli.add_report import next_step, print_addition, print_addition_summary, print_update, print_warnings
+from skep.cli.add_sandbox import add_sandbox
 from skep.cli.board import is_brief
 from skep.cli.commands.secrets import announce_format
 from skep.cli.errors import CommandError
@@ -27,6 +28,8 @@ def add(
     name: str,
     directory: str | None,
     *,
+    sandbox_of: str | None,
+    inherited: tuple[str, ...],
     files: tuple[str, ...],
     domain: str | None,
     service: str | None,
@@ -49,6 +52,9 @@ def add(
     It keeps your compose.yaml, the volumes' names and all existing variables.
     For the proxy's stack, it adds the lines that this skep needs.
 
+    --sandbox-of writes a stack that follows another one's files, with its own values, volumes, builds and domain. It
+    asks about each encrypted value of the original. --env and --inherit answer in advance.
+
     \b
     Examples:
       skep add shop ../shop --domain shop.example.org
@@ -56,6 +62,7 @@ def add(
       skep add shop ../shop --samples replace --publish closed
       skep add shop --update
       skep add proxy --update
+      skep add staging --sandbox-of shop --domain staging.shop-dev.example
     """
     answers_for = partial(
         flag_answers,
@@ -70,6 +77,17 @@ def add(
         variables=variables,
         replies=replies,
     )
+    if sandbox_of is not None:
+        if any((directory, update, files, service, port, mounts, data, release, checks, *replies.values())):
+            raise CommandError("--sandbox-of takes no DIR, and no options but --domain, --env and --inherit")
+        answers = answers_for(".")
+        folder = Folder.open()
+        old_format = folder.marker.format
+        add_sandbox(folder, name, sandbox_of, answers.domain, inherited, answers.variables)
+        announce_format(folder, old_format)
+        return
+    if inherited:
+        raise CommandError("--inherit applies only with --sandbox-of")
     is_short = is_brief(verbose=verbose)
     command = ["skep", "add", name, *([directory] if directory else []), *(["--update"] if update else [])]
     if update or directory is None:

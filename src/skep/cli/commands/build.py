@@ -23,7 +23,7 @@ from skep.installation.hosts.ssh_host import connected
 from skep.installation.managers import manager_logins
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import read_settings
-from skep.installation.stack_files import other_stacks, stack_reader
+from skep.installation.stack_files import other_stacks, sandbox_names, stack_reader
 from skep.installation.visit import HostVisit
 from skep.model.errors import did_you_mean
 from skep.planner.installation.build_records import Purpose
@@ -45,6 +45,8 @@ def build(stack: str | None, any_commit: bool) -> None:
       skep build shop -C prod
     """
     folder = Folder.open()
+    if stack in sandbox_names(folder):
+        raise CommandError(f"{stack} is a sandbox, which its deploy builds: run `skep deploy {stack}`")
     secrets = Secrets.unlock(folder)
     settings = read_settings(folder, secrets)
     records = FolderRecords(folder, on_servers=settings.records_on_servers)

@@ -21,11 +21,16 @@ from skep.system.ssh.connections import Ssh
 def deploy(names: Sequence[str], **flags: Any) -> None:
     """Build and deploy stacks of an installation's folder.
 
-    Without a name, it takes all stacks. It shows a plan, and asks. Each service with `build:` is built, and is deployed
-    if its image has changed. A named stack is deployed even after a rollback or a change by hand.
+    Without a name, it takes all stacks but the sandboxes. It shows a plan, and asks. Each service with `build:` is
+    built, and is deployed if its image has changed. A named stack is deployed even after a rollback or a change by
+    hand.
 
     Exits 0 only if the folder's version of these stacks runs. The lock, the guards of data and the rollbacks are those
     of `skep install`. Use that command for hosts, settings and upgrades of skep. With a [source], push instead.
+
+    A sandbox, such as staging, is deployed only by its name, also beside a [source]. That takes no lock, and changes
+    no file. --as runs it as a preview under another name, with empty volumes, until `skep stack rm` deletes those.
+    It also removes the sandbox's previews that have had no deploy for seven days.
 
     \b
     Examples:
@@ -34,6 +39,7 @@ def deploy(names: Sequence[str], **flags: Any) -> None:
       skep deploy shop --no-build
       skep deploy shop --prune
       skep deploy shop -C ../prod --dry-run
+      skep deploy staging --as shop-pr-12
     """
     with interruptible():
         asyncio.run(_log_in_and_deploy(names, **flags))

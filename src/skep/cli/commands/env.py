@@ -15,6 +15,7 @@ from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
 from skep.installation.stack_env import EnvChange, Values, change_variables
+from skep.installation.stack_files import sandbox_names
 from skep.installation.variable_files import DotEnv, VariableFile, find_file, other_files, read_one_stack
 from skep.model.errors import SkepError
 from skep.model.folder import SUFFIX
@@ -178,7 +179,7 @@ def _warnings(stack: str, file: VariableFile, values: Values, change: EnvChange)
 
 def _next_step(folder: Folder, stacks: list[str]) -> str:
     is_installed = bool(folder.marker.swarm_id)
-    if is_installed and has_source(folder):
+    if is_installed and has_source(folder) and not {*stacks} <= {*sandbox_names(folder)}:
         return "To deploy it, commit and push."
     command = ["deploy", *stacks] if is_installed else ["install"]
     hint = "A deploy also builds your code, unless you add --no-build. " if is_installed else ""

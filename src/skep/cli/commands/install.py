@@ -18,7 +18,7 @@ from skep.cli.install.leader import ApiLeader
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.records import RecordExchange
-from skep.cli.install.report import DRY_RUN, ask_to_commit, asking_to_commit, begin_plan, reporting
+from skep.cli.install.report import DRY_RUN, ask_to_commit, asking_to_commit, begin_plan, name_sandboxes, reporting
 from skep.cli.install.room import make_room
 from skep.cli.install.short.console import InstallTerminal, TimedBuilder
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
@@ -132,6 +132,7 @@ def _install(
     commit = asking_to_commit(folder, exchange.records, "install", may_rehearse=allowed.restore)
     with closing(leader), interruptible(), reporting(leader.domain_lines, verbose=verbose) as result:
         begin_plan(folder, ignored_parts(folder, leader.stacks), leader.handover.converted)
+        name_sandboxes(folder)
         with commit:
             has_changes = _run_installer(exchange.secrets, leader.settings, outside, allowed, is_dry=is_dry)
         if is_dry and leader.blocked:

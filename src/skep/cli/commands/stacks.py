@@ -233,7 +233,8 @@ def rm(
     installation, delete the stack's folder too, or the next deploy brings it back. To leave a stack running, use
     `skep stack free`. Aliases: remove, down.
 
-    A rescue from `skep stack restore --as` is deleted with its volumes, so it needs --accept-loss with its name.
+    A preview from `skep deploy --as` is deleted with its volumes. So is a rescue from `skep stack restore --as`, which
+    needs --accept-loss with its name.
 
     \b
     Examples:

@@ -14,8 +14,9 @@ from skep.cli.install.builds import builds_of
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.release import SOURCE_DEPLOYS, ApiRelease
-from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, reporting
+from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, name_sandboxes, reporting
 from skep.cli.install.room import make_room
+from skep.cli.install.sandboxes import require_preview_name
 from skep.cli.install.short.console import ShortTerminal, TimedBuilder
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
@@ -24,7 +25,7 @@ from skep.cli.output import say
 from skep.installation.builds.builder import FolderBuilder, is_outdated
 from skep.installation.builds.records import FolderRecords
 from skep.installation.checkout import person_at
-from skep.installation.copies import require_current
+from skep.installation.copies import outdated_copies, require_current
 from skep.installation.deployer import Deployer
 from skep.installation.folder import Folder, FolderMovedError, display_path
 from skep.installation.hosts.ssh_host import connected_by
@@ -32,7 +33,7 @@ from skep.installation.ignored import ignored_parts
 from skep.installation.program import build_id
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
-from skep.installation.stack_files import other_stacks, stack_reader
+from skep.installation.stack_files import other_stacks, sandbox_names, sandbox_reader, stack_reader
 from skep.installation.surroundings import Builder
 from skep.installation.wanted import wanted_by
 from skep.planner.installation.build_records import Purpose
@@ -40,8 +41,30 @@ from skep.planner.installation.survey import Consent
 from skep.system.ssh.connections import Ssh
 
 
-async def deploy_folder(ssh: Ssh, names: Sequence[str], **flags: Any) -> None:
-    """Deploy these stacks of the selected folder, or all. Starts again if the folder moves on during the wait."""
+async def deploy_folder(ssh: Ssh, names: Sequence[str], *, as_name: str | None = None, **flags: Any) -> None:
+    """Deploy these stacks of the selected folder, or all but its sandboxes. Each named sandbox follows by itself."""
+    folder = Folder.open()
+    sandboxes = [name for name in dict.fromkeys(names) if name in sandbox_names(folder)]
+    if as_name is not None:
+        _require_one_sandbox(names, sandboxes)
+        require_preview_name(folder, as_name)
+    others = [name for name in names if name not in sandboxes]
+    if others or not names:
+        await _deploy_site(ssh, others, **flags)
+    for sandbox in sandboxes:
+        await _read_and_deploy(ssh, [as_name or sandbox], sandbox=sandbox, **flags)
+
+
+def _require_one_sandbox(names: Sequence[str], sandboxes: Sequence[str]) -> None:
+    if len(names) != 1 or not sandboxes:
+        raise CommandError(
+            "--as needs the name of one sandbox, as in `skep deploy staging --as shop-pr-12`. "
+            "`skep add staging --sandbox-of STACK` makes one"
+        )
+
+
+async def _deploy_site(ssh: Ssh, names: Sequence[str], **flags: Any) -> None:
+    """Deploy stacks that are no sandboxes. Starts again if the folder moves on during the wait for the lock."""
     while True:
         try:
             await _read_and_deploy(ssh, names, **flags)
@@ -55,6 +78,7 @@ async def _read_and_deploy(
     ssh: Ssh,
     names: Sequence[str],
     *,
+    sandbox: str = "",
     dry_run: bool,
     confirmed: bool,
     overwrite: bool,
@@ -64,16 +88,23 @@ async def _read_and_deploy(
     fills: Sequence[tuple[str, str]],
     **flags: bool,
 ) -> None:
-    """Deploy the folder as it is now. Scripts, builds and the API share the logins of `ssh`."""
+    """Deploy the folder as it is now. Scripts, builds and the API share the logins of `ssh`.
+
+    With the folder of a `sandbox`, `names` has only the name under which that runs.
+    """
     folder = Folder.open_with_commit()
     secrets = Secrets.unlock(folder)
-    settings = _deployable_settings(secrets)
-    skipped = other_stacks(folder, names)
+    settings = _deployable_settings(secrets, is_sandbox=bool(sandbox))
+    skipped = set() if sandbox else other_stacks(folder, names)
     options = replace(_options(**flags), named=names, skipped=skipped, is_short=is_brief(verbose=verbose))
     options = replace(options, losses=losses, fills=fills, is_dry_run=dry_run)
     if options.builds_again:
         options = replace(options, is_outdated=partial(is_outdated, secrets))
-    exchange = exchange_for(secrets, settings, options, checks_commits=confirmed and not any_commit)
+    if sandbox:
+        options = replace(options, prune=options.prune or sandbox not in names)  # a preview leaves nothing behind
+        exchange = _sandbox_exchange(secrets, sandbox, options)
+    else:
+        exchange = exchange_for(secrets, settings, options, checks_commits=confirmed and not any_commit)
     records = exchange.records
     stacks = exchange.stacks()
     if not stacks:
@@ -84,12 +115,15 @@ async def _read_and_deploy(
     terminal = ShortTerminal(is_confirmed=confirmed) if options.is_short else Terminal(is_confirmed=confirmed)
     builder = _builder(release, terminal)
     wanted = wanted_by(folder, settings, __version__, build_id())
-    holder = lock_holder("deploy", folder.path)
+    holder = "" if sandbox else lock_holder("deploy", folder.path)
     connect = partial(connected_by, ssh)
     builds_early = may_build_early(confirmed=confirmed, verbose=verbose)
     deployer = Deployer(folder, wanted, connect, release, builder, terminal, holder, records.on_servers, builds_early)
     with closing(release.logins), reporting(release.domain_lines, verbose=verbose) as result:
-        begin_plan(folder, ignored_parts(folder, stacks, skipped), converted_files(folder.path, release.chosen))
+        ignored = outdated_copies(folder.path, stacks[0]) if sandbox else ignored_parts(folder, stacks, skipped)
+        begin_plan(folder, ignored, converted_files(folder.path, release.chosen))
+        if not names:
+            name_sandboxes(folder)
         with asking_to_commit(folder, records, "deploy"):
             has_changes = await deployer.run(Consent(overwrite=overwrite), is_dry=dry_run)
         if dry_run and release.blocked:
@@ -139,13 +173,21 @@ def exchange_for(
     return RecordExchange(secrets, read, records, Purpose.BUILD, options.skipped, checks_commits=checks_commits)
 
 
-def _deployable_settings(secrets: Secrets) -> FolderSettings:
+def _sandbox_exchange(secrets: Secrets, sandbox: str, options: StackOptions) -> RecordExchange:
+    """Like `exchange_for`, for the sandbox of this folder. The servers keep its records, so no file changes."""
+    [name] = options.named
+    read = sandbox_reader(secrets.folder, secrets, sandbox, name)
+    records = FolderRecords(secrets.folder, on_servers=True)
+    return RecordExchange(secrets, read, records, Purpose.RUNNING if options.no_build else Purpose.BUILD)
+
+
+def _deployable_settings(secrets: Secrets, *, is_sandbox: bool) -> FolderSettings:
     """Read the settings. Raises CommandError if only a push or an install can deploy this folder."""
     marker = secrets.folder.marker
     if not marker.swarm_id:
         raise CommandError(f"{marker.name} has not been installed yet: run `skep install`")
     settings = read_settings(secrets.folder, secrets)
-    if settings.source:
+    if settings.source and not is_sandbox:
         raise CommandError(SOURCE_DEPLOYS)
     return settings
 

@@ -17,6 +17,7 @@ from skep.cli.install.logins import ServerLogins
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import pending_repositories
+from skep.cli.install.sandboxes import ExpiredPreview, expired_previews, remove_previews
 from skep.cli.install.servers import SERVERS_PATH
 from skep.cli.install.short.plan import short_plan
 from skep.cli.install.short.steps import ReleaseSteps
@@ -27,7 +28,7 @@ from skep.cli.install.stacks.plan import SAMPLES_HEADING, PendingPlan, StacksPla
 from skep.cli.install.stacks.server import object_paths
 from skep.cli.output import plain, say, tell
 from skep.cli.polling import poll
-from skep.cli.responses import ExpectedServers, RevisionView
+from skep.cli.responses import ExpectedServers, RevisionView, Status
 from skep.cli.wait import Goal, wait_for
 from skep.installation.deployer import ReleasePlan, Sections
 from skep.installation.folder import Folder
@@ -68,6 +69,7 @@ class ApiRelease:
     _steps: ReleaseSteps | None = None
     _has_delivered: bool = False
     _new_stacks: frozenset[str] = frozenset()
+    _expired: Sequence[ExpiredPreview] = ()
 
     @property
     def stacks(self) -> Sequence[FolderStack]:
@@ -77,6 +79,11 @@ class ApiRelease:
     def chosen(self) -> list[FolderStack]:
         """The stacks to build and deploy."""
         return [stack for stack in self.stacks if stack.spec.name not in self.options.skipped]
+
+    @property
+    def _sandbox(self) -> FolderStack | None:
+        """The sandbox that the command deploys. Such a command has no other stack."""
+        return next((stack for stack in self.stacks if stack.spec.contents.sandbox), None)
 
     @property
     def _client(self) -> Client:
@@ -96,8 +103,14 @@ class ApiRelease:
             self._with_retries(self._require_repositories)
             self.exchange.fetch(self._client)
             warnings = self._build_warnings()
+            if self._sandbox:
+                self._expired = expired_previews(
+                    self._sandbox, self._client.get("/v1/status", returns=Status)["stacks"]
+                )
             pending = compare_stacks(self._client, self.stacks, replace(self.options, deploys_first=True))
-        preview = Preview(content_differs=pending.has_work, stacks=pending.due, files=files_of(self.stacks))
+        preview = Preview(
+            content_differs=pending.has_work or bool(self._expired), stacks=pending.due, files=files_of(self.stacks)
+        )
         describe = partial(self._describe, pending, self.stacks, warnings)
         return ReleasePlan(self.exchange.completed(preview), describe, self._require_deployable, self._announce_builds)
 
@@ -118,7 +131,8 @@ class ApiRelease:
         self._told = self._begin_short_report(plan, stacks) if self.options.is_short else plan.lines
         unread = sorted({*self.options.skipped} - {stack.spec.name for stack in stacks})
         notes = (f"stack/{plain(name)}: skipped. It has errors" for name in unread)
-        return {"Stacks": [*self._told, *notes, *warnings], SAMPLES_HEADING: plan.samples}
+        removals = (preview.plan_line for preview in self._expired)
+        return {"Stacks": [*self._told, *removals, *notes, *warnings], SAMPLES_HEADING: plan.samples}
 
     def _built(self, stacks: Sequence[FolderStack]) -> dict[str, FolderStack]:
         """Those of these stacks whose source the command builds, by name."""
@@ -164,11 +178,13 @@ class ApiRelease:
     def _build_warnings(self) -> list[str]:
         if self.options.no_build:
             return self.exchange.check_running()
+        if self._sandbox:  # it is there to try any branch
+            return []
         return self._with_retries(lambda: ancestry_warnings(self._client, self.folder, builds_of(self.chosen)))
 
     def _require_installed(self) -> None:
         """Raise CommandError if the servers follow a source, or lack the folder's defaults."""
-        if source_of(self._client):
+        if not self._sandbox and source_of(self._client):
             raise CommandError(f"{SOURCE_DEPLOYS}. To stop following git, as skep.toml asks, run `skep install`")
         expected = self._client.get(SERVERS_PATH, returns=ExpectedServers)
         if DefaultsSwitch(self.folder.marker.defaults).is_due(expected["defaults"]):
@@ -190,6 +206,7 @@ class ApiRelease:
     def deliver(self, require_lock: Callable[[], None]) -> None:
         require_lock()
         self._has_delivered = True
+        remove_previews(self._client, self._expired, self.options.timeout_s)
         self.exchange.send(self._client)
         announce_or_warn(self._client, self.settings.name, builds_of(self.chosen))
         delivered = deliver_stacks(

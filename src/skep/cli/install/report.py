@@ -10,6 +10,7 @@ from skep.cli.domain_lines import Domain, domains_at, lines_of, notes, results_t
 from skep.cli.errors import CommandError
 from skep.cli.install.short.reminders import remind
 from skep.cli.install.source import line_end_warning
+from skep.cli.install.stacks.server import is_among
 from skep.cli.output import INDENT, flush, plain, say
 from skep.cli.responses import KeyView, Status, UrlView
 from skep.cli.tables import objects
@@ -17,6 +18,7 @@ from skep.cli.url_wait import after_certificate_orders, with_new_probes
 from skep.cli.wait import open_progress
 from skep.installation.builds.records import FolderRecords
 from skep.installation.folder import Folder, display_path
+from skep.installation.stack_files import sandbox_names
 from skep.model.errors import Fault, SkepError
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
 
@@ -32,6 +34,12 @@ def begin_plan(folder: Folder, ignored: Iterable[Fault], converted: Mapping[str,
     flush()
 
 
+def name_sandboxes(folder: Folder) -> None:
+    """Say that a command for all stacks leaves the sandboxes as they are."""
+    if names := sandbox_names(folder):
+        say(plain(f"Sandboxes are deployed only by name, as with `skep deploy {names[0]}`."))
+
+
 def probed_domain_lines(
     client: Client,
     stacks: Collection[str] = (),
@@ -45,8 +53,9 @@ def probed_domain_lines(
     """
     try:
         status = client.get("/v1/status", returns=Status)
-        views = [view for view in with_new_probes(client, objects(status)) if not stacks or view["stack"] in stacks]
-        unclaimed = domains_at([url for view in views if view["stack"] in new and (url := view["url"])])
+        views = with_new_probes(client, _chosen(status, stacks))
+        unguarded = (view for view in views if view["stack"] in new and not view.get("sandbox"))
+        unclaimed = domains_at([url for view in unguarded if (url := view["url"])])
         views = [view for view in views if not is_told(view)]
         with open_progress() as progress:
             views = after_certificate_orders(client, views, progress.say)
@@ -54,6 +63,11 @@ def probed_domain_lines(
         return [f"Domains: not checked, because {plain(str(error))}"]
     found = domains_at([*(url for view in views if (url := view["url"])), *_undeployed_urls(status, stacks)])
     return [*(_short_domain_lines(found) if active_board() else lines_of(found)), *_log_in_lines(unclaimed)]
+
+
+def _chosen(status: Status, stacks: Collection[str]) -> list[KeyView]:
+    """These stacks and their services. Without names, all objects outside sandboxes."""
+    return [view for view in objects(status) if (is_among(view, stacks) if stacks else not view.get("sandbox"))]
 
 
 def _log_in_lines(new: Sequence[Domain]) -> list[str]:
@@ -66,8 +80,7 @@ def _log_in_lines(new: Sequence[Domain]) -> list[str]:
 def _undeployed_urls(status: Status, stacks: Collection[str]) -> list[UrlView]:
     """The URLs that only a stack lists, because their services still wait for their deploy."""
     deployed = {view["name"] for view in status["workloads"] if view.get("url")}
-    named = (view for view in objects(status) if not stacks or view["name"] in stacks)
-    return [url for view in named for url in view.get("urls", ()) if url["service"] not in deployed]
+    return [url for view in _chosen(status, stacks) for url in view.get("urls", ()) if url["service"] not in deployed]
 
 
 def _short_domain_lines(found: Sequence[Domain]) -> list[str]:

@@ -3,24 +3,23 @@
 import time
 
 from skep.cli import tables
+from skep.cli.domain_lines import domains
 from skep.cli.output import Table, age, show_whole
+from skep.cli.responses import KeyView, SandboxView
 from skep.cli.status_screen.facts import Facts
 
 
 def sandbox_lines(facts: Facts) -> list[str]:
     """A paragraph with a row for each sandbox, or nothing."""
+    rows = tuple(_row(view, sandbox, facts) for view in facts.sandboxes if (sandbox := view["sandbox"]))
+    table = Table(("SANDBOX", "COPY OF", "READY", "AGE", "STATE", "DOMAIN", "DETAIL"), rows)
+    return ["", *show_whole(table.without_empty("DOMAIN", "DETAIL"))] if rows else []
+
+
+def _row(view: KeyView, sandbox: SandboxView, facts: Facts) -> tuple[str, ...]:
     _, ready = tables.REPLICAS
-    rows = tuple(
-        (
-            view["name"],
-            sandbox["of"],
-            ready(view),
-            age(max(0, time.time() - sandbox["createdSeconds"])),
-            tables.shown_state(view).word,
-            tables.shown_state(view).detail,
-        )
-        for view in facts.sandboxes
-        if (sandbox := view["sandbox"])
-    )
-    table = Table(("SANDBOX", "COPY OF", "READY", "AGE", "STATE", "DETAIL"), rows)
-    return ["", *show_whole(table.without_empty("DETAIL"))] if rows else []
+    state = tables.shown_state(view)
+    services = (one for one in facts.status["workloads"] if one["stack"] == view["name"])
+    first_domain = next((domain.name for domain in domains(services)), "")
+    age_s = max(0, time.time() - sandbox["createdSeconds"])
+    return view["name"], sandbox["of"], ready(view), age(age_s), state.word, first_domain, state.detail

@@ -15,4 +15,4 @@ class Sandboxes:
         self.rescues = Rescues(
             core.catalog, objects.commands, sets.plans, sets.transfers, core.client_logins, core.clock
         )
-        self.removal = SandboxRemoval(core.world.clusters, sets.transfers, drains.volumes)
+        self.removal = SandboxRemoval(core.world.clusters, sets.transfers, drains.volumes, core.pins)

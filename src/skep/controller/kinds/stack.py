@@ -12,7 +12,7 @@ from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.repository.leader_store import STARTING
 from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.sandboxes import sandbox_of
+from skep.controller.repository.sandboxes import owns_volumes, sandbox_of
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.sets.undone_jobs import UndoneJobs
@@ -252,7 +252,7 @@ class StackKind(KindHandler):
     async def plan_deletion(self, document: SpecDocument, *, leave: bool) -> PlanView:
         members = [one for one in (await self._status.view(document.key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
-        heading = SANDBOX_REMOVED if sandbox_of(document) else STACK_REMOVED
+        heading = SANDBOX_REMOVED if owns_volumes(document) else STACK_REMOVED
         notes = (heading, *await self._kept_volumes(document.key), *await self._remains(document))
         stack = StackPlanView(services, (), StackTotalsView(removed=len(services)), remarks=as_notes(notes))
         return PlanView(str(document.key), "removed", stack=stack)
@@ -266,9 +266,10 @@ class StackKind(KindHandler):
             if not workload.fault and isinstance(spec := spec_of(workload.spec), WorkloadSpec):
                 (own if workload.owner and workload.owner.stack == name else others).append(spec)
         backups = removal.backup_notes(self._undone_jobs.records.of(name), own)
-        if sandbox_of(document):
+        if owns_volumes(document):
             return [*removal.shared_volume_notes(own, others), *backups]
-        return [*removal.volume_notes(own, others), *backups, *removal.folder_notes(self._catalog.site(), name)]
+        folder = () if sandbox_of(document) else removal.folder_notes(self._catalog.site(), name)
+        return [*removal.volume_notes(own, others), *backups, *folder]
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:
         """Return a note for each anonymous volume that the stack's deletion keeps."""

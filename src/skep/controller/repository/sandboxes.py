@@ -6,7 +6,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import since_deletion, stack_of
 from skep.model.sandboxes import Sandbox, SandboxView
 from skep.model.spec import Kind
-from skep.planner.sandboxes.guards import own_volumes
+from skep.planner.sandboxes.guards import named_volumes
 from skep.store.documents import SpecDocument
 
 Subject = tuple[str, str]
@@ -21,10 +21,18 @@ def sandbox_of(document: SpecDocument | None) -> Sandbox | None:
 
 
 def sandbox_view(document: SpecDocument | None) -> SandboxView | None:
-    """Like `sandbox_of`, with the time of its oldest kept revision."""
+    """Like `sandbox_of`, with its kind and its times."""
     if document is None or (sandbox := sandbox_of(document)) is None:
         return None
-    return SandboxView(sandbox.of, (since_deletion(document) or document.history)[-1].when_s)
+    history = since_deletion(document) or document.history
+    kind = sandbox.kind(document.key.name)
+    return SandboxView(sandbox.of, kind, sandbox.folder, history[-1].when_s, history[0].when_s)
+
+
+def owns_volumes(document: SpecDocument) -> bool:
+    """Whether the object is a sandbox whose removal deletes its volumes."""
+    sandbox = sandbox_of(document)
+    return sandbox is not None and sandbox.kind(document.key.name).owns_volumes
 
 
 async def sandboxed(catalog: SpecCatalog) -> set[Subject]:
@@ -37,4 +45,4 @@ def _subjects(document: SpecDocument) -> Iterator[Subject]:
     stack = stack_of(document.spec)
     yield Kind.STACK, stack.name
     yield from ((Kind.WORKLOAD, f"{stack.name}_{service.name}") for service in stack.contents.services)
-    yield from (("volume", volume) for volume in own_volumes(stack))
+    yield from (("volume", volume) for volume in named_volumes(stack))

@@ -1,21 +1,21 @@
 """Plans and starts rescues, and keeps their services from starting before their data is there."""
 
-import asyncio
 from dataclasses import dataclass, replace
 
 from skep.controller.commands.commands import Commands
-from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_jobs import is_job
 from skep.controller.repository.stack_workloads import OwnedWorkloads
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stacks.sandbox_checks import taken_volume_text, taken_volumes
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model import suggest
 from skep.model.backup_sets import BackupSet
-from skep.model.errors import Fault, InvalidError, RefusedError, SkepError, UnavailableError
+from skep.model.errors import Fault, InvalidError, RefusedError, SkepError
 from skep.model.remarks import Remark, as_notes
+from skep.model.sandboxes import SandboxKind
 from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import NAMESPACE_LABEL
@@ -23,7 +23,6 @@ from skep.model.transfers import TransferState
 from skep.model.views import ApplyOptions, Caller
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import repository_for
-from skep.planner.backups.records import mounted
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import taken_text
@@ -119,20 +118,17 @@ class Rescues:
         if any(service.labels.get(NAMESPACE_LABEL) == name for service in observed.data.services):
             raise RefusedError(f"a stack {name} runs without skep. Choose another name")
         volumes = [*rescue.volumes.values()]
+        taken = [volume for volume in volumes if observed.data.users(volume)]
         pins = self.planner.cluster_volumes.pins
-        declared = {volume for spec in await self.planner.cluster_volumes.specs(cluster) for volume in mounted(spec)}
-        pinned = await pins.stored(cluster)
-        looks = await asyncio.gather(*(pins.look_for(cluster, volume, observed.data.nodes) for volume in volumes))
-        for volume, seen in zip(volumes, looks, strict=True):
-            if seen.has or volume in pinned or volume in declared or observed.data.users(volume):
-                raise RefusedError(f"volume {volume} exists or is in use. Choose another name than {name}")
-            for node in (node for node in observed.data.nodes if node.id in seen.errors):
-                raise UnavailableError(f"cannot look for volume {volume} on node {node.name}: {seen.errors[node.id]}")
+        if volumes and (taken := taken or await taken_volumes(pins, cluster, observed.data.nodes, volumes)):
+            raise RefusedError(taken_volume_text(taken[0], name))
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:
         """Hold the first deploy of a rescue until its restore has succeeded. The stack's reconciler asks here."""
         name = document.key.name
-        if not sandbox_of(document) or await OwnedWorkloads(self.catalog).of(name):
+        if stack_of(document.spec).sandbox_kind is not SandboxKind.RESCUE or await OwnedWorkloads(self.catalog).of(
+            name
+        ):
             return OPEN
         restore = self.transfers.records.of(name).named(_restore_id(document))
         if restore is None and self.clock.wall_s() - document.history[0].when_s < BEGIN_S:

@@ -14,6 +14,7 @@ from skep.controller.backups.policies import Policies
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.backups.stack_volumes import StackVolumes
 from skep.controller.repository.revisions import must_not_run
+from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.stack_history import current_deploy, unfinished_jobs
 from skep.controller.repository.stack_workloads import workload_key
@@ -48,6 +49,7 @@ from skep.planner.backups.freezes import stop_refusal
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
+from skep.planner.sandboxes.fills import fill_losses, fill_remarks
 from skep.planner.sets import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
 from skep.planner.sets.frequent import why_without_files
 from skep.planner.sets.observation import StackObservation
@@ -232,7 +234,10 @@ class StackTransferPlanner:
         is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild
         if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
             raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
-        return await self._with_undone_jobs(stored, replace(plan, remarks=(*as_notes(notes), *plan.remarks)), backup)
+        plan = replace(plan, remarks=(*as_notes(notes), *plan.remarks))
+        if listing and sandbox_of(await self.document(request.stack)):
+            plan = _into_sandbox(plan, await self.stack(request.stack, declared=True), observed, owner)
+        return await self._with_undone_jobs(stored, plan, backup)
 
     async def chosen_set(
         self, request: StackTransferRequest, observed: StackObservation, now_s: float, *, is_dry_run: bool
@@ -535,6 +540,15 @@ def _data_for_lost_host(
     chooser = lost_hosts.LostHostChoice(request, offered, record, cluster, transfer.repository, transfer.created_s)
     backup = chooser.data()
     return (backup, [*chooser.warnings(backup)]) if backup else None
+
+
+def _into_sandbox(
+    plan: StackTransferPlanView, sandbox: CoveredStack, observed: StackObservation, source: CoveredStack
+) -> StackTransferPlanView:
+    """The plan with the dangers of the data of `source` in this sandbox. Its own backups may have such data too."""
+    losses = (*plan.losses, *fill_losses(replace(observed, stack=sandbox), source.name))
+    remarks = fill_remarks(sandbox, source) if source.name != sandbox.name else ()
+    return replace(plan, losses=losses, remarks=(*plan.remarks, *remarks))
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

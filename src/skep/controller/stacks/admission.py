@@ -11,6 +11,7 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.network_changes import proxy_faults
 from skep.controller.stacks.routing import domain_faults
+from skep.controller.stacks.sandbox_checks import sandbox_faults
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.domains import PROXY_NETWORK
@@ -18,6 +19,7 @@ from skep.model.engine import ClusterKind, Service
 from skep.model.errors import Fault, did_you_mean
 from skep.model.folder import MARKER_FILE
 from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
@@ -27,7 +29,6 @@ from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.render.stack_service import mode_of, origin_of
-from skep.planner.sandboxes.guards import replacement_faults
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import NO_PROXY, domain_path
@@ -49,8 +50,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     """All faults, with paths as in a stack file. An unreachable cluster is checked later, by the reconciler."""
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
-    if (before := survey.before) and not before.fault:
-        yield from replacement_faults(stack_of(before.spec), survey.spec, is_removed=before.removed)
+    yield from sandbox_faults(survey)
     yield from _defaults_faults(survey)
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)
@@ -223,7 +223,9 @@ def _external_faults(survey: StackSurvey) -> Iterator[Fault]:
             users.setdefault(ref, {})[service.name] = None
     routed = [service for service in survey.spec.contents.services if service.options.domains]
     proxy: ObjectRef = ("network", PROXY_NETWORK)
-    if routed and proxy not in defined and proxy not in survey.inventory.objects:
+    if survey.spec.contents.sandbox:
+        users.pop(("network", SANDBOXES_NETWORK), None)  # `sandbox_faults` has the better message
+    elif routed and proxy not in defined and proxy not in survey.inventory.objects:
         users.pop(proxy, None)
         if survey.manager:
             yield Fault(NO_PROXY, domain_path(routed[0]))

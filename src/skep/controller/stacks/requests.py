@@ -51,6 +51,7 @@ from skep.controller.stacks.reruns import (
 )
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, recorded_build_remarks, restored
+from skep.controller.stacks.sandbox_checks import preview_faults
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -190,7 +191,8 @@ class StackRequests:
         except RefusedError as error:
             raise InvalidError([Fault(str(error))]) from None
         # Redirects are checked only here. By `deploy`, another stack of the request may have given the target up.
-        if faults := [*_request_faults(survey, options), *self.redirects.faults(survey)]:
+        faults = [*_request_faults(survey, options), *self.redirects.faults(survey)]
+        if faults := faults or await preview_faults(survey, self.volumes.pins):
             # A renamed stack also clashes with its old self. The user must hear of its data before removing that.
             raise InvalidError([*(await self.risks.judge_specs(survey, options)).blocks, *faults])
         return survey

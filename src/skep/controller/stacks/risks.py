@@ -21,6 +21,7 @@ from skep.model.views import PLAIN, ApplyOptions
 from skep.model.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
 from skep.planner.render.service_spec import UID_LABEL
+from skep.planner.sandboxes.guards import opening_risks
 from skep.planner.stacks import brokers
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
@@ -60,9 +61,17 @@ class StackRisks:
         return [Fault(f"{risk.text}. {risk.remedy}") for risk in risks if risk.deletes_data]
 
     async def judge_rollback(self, survey: StackSurvey, accepted: Collection[str] = ()) -> Judgement:
-        """Judge the data that a rollback would delete, or leave without its volume. Nothing else blocks a rollback."""
+        """Judge the data that a rollback would delete, leave without its volume, or let out of a sandbox.
+
+        Nothing else blocks a rollback.
+        """
         verdict = await self._of_containers(survey, PLAIN)
-        risks = [*verdict.risks, *dropped_database_risks(survey.deployed(), survey.workloads)]
+        deployed = survey.deployed()
+        risks = [
+            *verdict.risks,
+            *dropped_database_risks(deployed, survey.workloads),
+            *opening_risks(survey.spec, deployed),
+        ]
         return judge_risks(survey.spec.name, risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement)
 
     async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
@@ -87,6 +96,8 @@ class StackRisks:
             *await _renamed_brokers(survey),
             *failed_image_risks(survey.spec, survey.before, outdated, survey.site),
         ]
+        if survey.rollback is None:
+            risks += opening_risks(survey.spec, survey.deployed())
         if survey.rollback is None and survey.changes_rules():
             risks.append(rules_risk(survey.spec, options.road))
         return risks
@@ -226,7 +237,7 @@ async def _renamed_brokers(survey: StackSurvey) -> list[Risk]:
 
 def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:
     """The sender's folder, with the stacks of the request. Without a folder, all other stacks stay as they are."""
-    folder = options.sender.folder if options.sender else None
+    folder = options.sender.folder if options.sender and not survey.spec.contents.sandbox else None
     if folder and survey.spec.name in folder.stacks:
         return folder
     beside = {spec.name: workloads_of(spec, "") for spec in survey.neighbours if isinstance(spec, StackSpec)}

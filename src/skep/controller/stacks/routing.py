@@ -46,6 +46,7 @@ def routing_notes(survey: StackSurvey) -> list[Remark]:
     if survey.cluster.kind in CONTAINER_CLUSTERS:
         return []
     services = survey.spec.contents.services
+    blackouts = () if survey.spec.contents.sandbox else _new_blackouts(survey)
     own = services_of(survey.spec)
     others = other_services(survey)
     return [
@@ -53,7 +54,7 @@ def routing_notes(survey: StackSurvey) -> list[Remark]:
         *domains.domain_warnings(services, [*own, *others]),
         *_proxy_warnings(survey),
         *closed_notes(own, _specs_after(survey), survey.closed_routes),
-        *as_notes(filter(None, _new_blackouts(survey))),
+        *as_notes(filter(None, blackouts)),
     ]
 
 
@@ -87,6 +88,8 @@ def _blackout_causes(stack: StackSpec, others: Sequence[JsonObject]) -> dict[str
 
 def release_notes(survey: StackSurvey, services: Sequence[ServicePlanView]) -> Iterator[Remark]:
     """Name the domains whose requests wait or fail during this deploy. `services` are the plans of its services."""
+    if survey.spec.contents.sandbox:  # it has no visitors to warn about
+        return iter(())
     replicas = {service.name: service.replicas for service in services if service.restarts}
     others = _specs_after(survey)
     blackouts = []
@@ -100,16 +103,16 @@ def release_notes(survey: StackSurvey, services: Sequence[ServicePlanView]) -> I
 
 def _specs_after(survey: StackSurvey) -> list[JsonObject]:
     """The specs of all services of the Swarm after the request."""
-    return [*specs_of([survey.spec]), *_other_specs(survey)]
+    return [*specs_of([survey.spec]), *other_specs(survey)]
 
 
 def other_services(survey: StackSurvey) -> list[Reachable]:
     """The Swarm's services after the request, apart from those that the stack declares."""
     networks = {network_id: name for name, network_id in survey.network_ids.items()}
-    return [reachable(spec, networks) for spec in _other_specs(survey)]
+    return [reachable(spec, networks) for spec in other_specs(survey)]
 
 
-def _other_specs(survey: StackSurvey) -> list[JsonObject]:
+def other_specs(survey: StackSurvey) -> list[JsonObject]:
     """The specs of the `other_services`.
 
     A stack counts as it was last sent, even while it rolls out. So a domain is free once its stack has given it up.

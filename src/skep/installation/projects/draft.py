@@ -19,13 +19,12 @@ from skep.installation.copies import Origin, digest_of, encode_origins, update_c
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.published import Published, published_passwords
 from skep.model.errors import RefusedError
-from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, SUFFIX
-from skep.specs.compose.folder import FILE_NAMES
+from skep.model.folder import COPIES_FILE, GENERATED_FILE, SECRETS, STACK_FILE_NAMES, SUFFIX
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.yaml_tree import OVERRIDE
 from skep.specs.compose.yaml_tree import RESET as RESET_TAG
 
-STACK_FILE = FILE_NAMES[0]
+STACK_FILE = STACK_FILE_NAMES[0]
 COPIES_FOLDER = "project"
 """Holds the copies if one of them has the name of a stack's file."""
 PASSWORDS_ORIGIN = "the passwords of the copies"
@@ -134,7 +133,7 @@ class Draft:
         self.warnings: list[str] = []
         self.copied_from: dict[str, Origin] = {}
         # An extended docker-compose.yml must keep its name, but a stack's folder has only one stack file.
-        has_clash = any(project.files.relative(path) in FILE_NAMES for path in project.texts)
+        has_clash = any(project.files.relative(path) in STACK_FILE_NAMES for path in project.texts)
         # The copies never move back, since the volumes of `./paths` are named after their place.
         earlier_place = self.previous.record.copies_in if self.previous.record else ""
         self.copies_in = COPIES_FOLDER if has_clash else earlier_place
@@ -163,7 +162,7 @@ class Draft:
         place = posixpath.normpath(self.place(path))
         if name.startswith("../"):
             raise RefusedError(f"{posixpath.dirname(path)} is outside the project: name a folder that holds both")
-        if place in (*FILE_NAMES, COPIES_FILE, GENERATED_FILE):
+        if place in (*STACK_FILE_NAMES, COPIES_FILE, GENERATED_FILE):
             raise RefusedError(f"a service reads {name}, whose name is reserved for the stack's own file")
         if place not in self.copies and self.project.files.is_ignored(path):
             self.warnings.append(f"the project's git ignores {name}: check its copy for passwords before you commit")

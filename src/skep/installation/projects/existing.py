@@ -21,8 +21,8 @@ from skep.installation.secrets import Secrets, previous_files
 from skep.installation.stack_files import folder_files
 from skep.installation.variable_files import DotEnv
 from skep.model.errors import InvalidError, NotFoundError, RefusedError, did_you_mean
-from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
-from skep.specs.compose.folder import FILE_NAMES, FolderFiles
+from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACK_FILE_NAMES, STACKS
+from skep.specs.compose.folder import FolderFiles
 from skep.specs.compose.reader import Stack
 from skep.specs.compose.shapes import EXTENSION
 from skep.system.files import read_limited
@@ -88,7 +88,7 @@ class Existing:
     def followers(self) -> list[Path]:
         """The folders of the other stacks that link to the user's file, and have no `generated.yaml` of their own."""
         own = Path(self.destination.directory, self.own_name)
-        files = (path for name in FILE_NAMES for path in own.parents[1].glob(f"[!.]*/{name}"))
+        files = (path for name in STACK_FILE_NAMES for path in own.parents[1].glob(f"[!.]*/{name}"))
         links = (path for path in files if path != own and os.path.realpath(path) == os.path.realpath(own))
         corrections = (path.with_name(GENERATED_FILE) for path in links)
         return sorted(path.parent for path in corrections if path.is_symlink() or not path.exists())
@@ -150,7 +150,7 @@ def _joined(folder: str, path: str) -> str:
 
 def _own_name(stacks: Path, name: str) -> str:
     """The name of the stack's own file. Raises NotFoundError."""
-    known = {path.parent.name: file for file in reversed(FILE_NAMES) for path in stacks.glob(f"[!.]*/{file}")}
+    known = {path.parent.name: file for file in reversed(STACK_FILE_NAMES) for path in stacks.glob(f"[!.]*/{file}")}
     if name not in known:
         advice = did_you_mean(name, known) or ": to add it, leave out --update"
         raise NotFoundError(f"the folder has no stack {name}{advice}")
@@ -184,7 +184,7 @@ def _origins(folder: FolderFiles, home: Path) -> dict[str, Origin]:
         origins = decode_origins(_content(folder, home.name, COPIES_FILE) or b"{}")
     except (TypeError, ValueError):
         raise _damaged(home / COPIES_FILE) from None
-    if any(not _is_inside(place) or place in (*FILE_NAMES, GENERATED_FILE) for place in origins):
+    if any(not _is_inside(place) or place in (*STACK_FILE_NAMES, GENERATED_FILE) for place in origins):
         raise _damaged(home / COPIES_FILE)
     return origins
 
@@ -216,7 +216,9 @@ def _inferred_record(own: StackText, origins: Mapping[str, Origin], home: Path) 
     if included:
         place, original = next(iter(included.items()))
         names = posixpath.dirname(place).split("/") if "/" in place else []
-        is_apart = names[:1] == [COPIES_FOLDER] and any(posixpath.basename(copy) in FILE_NAMES for copy in origins)
+        is_apart = names[:1] == [COPIES_FOLDER] and any(
+            posixpath.basename(copy) in STACK_FILE_NAMES for copy in origins
+        )
         project = _joined(posixpath.dirname(original), "../" * (len(names) - is_apart))
         root = _joined(str(home), project)
         files = [posixpath.relpath(_joined(str(home), path), root) for path in included.values()]

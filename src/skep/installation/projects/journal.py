@@ -13,8 +13,7 @@ from pathlib import Path
 from skep.installation.copies import update_command
 from skep.installation.folder import PUBLIC_MODE
 from skep.installation.projects.trial import Changes
-from skep.model.folder import GENERATED_FILE
-from skep.specs.compose.folder import FILE_NAMES
+from skep.model.folder import GENERATED_FILE, STACK_FILE_NAMES
 from skep.system.files import read_limited, sync_folder, write_atomically
 
 
@@ -74,7 +73,7 @@ class Journal:
         """
 
         def rank(name: str) -> tuple[bool, bool, bool]:
-            return name != GENERATED_FILE, name not in FILE_NAMES, (self._new / name).is_file()
+            return name != GENERATED_FILE, name not in STACK_FILE_NAMES, (self._new / name).is_file()
 
         return sorted(names, key=rank)
 

@@ -11,10 +11,9 @@ from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.questions import Flag, Question
 from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError, RefusedError
-from skep.model.folder import ENV_FILE
+from skep.model.folder import ENV_FILE, STACK_FILE_NAMES
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.builds import take_builds
-from skep.specs.compose.folder import FILE_NAMES
 from skep.specs.compose.host import Files, Host, StackFolder, absolute
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.report import Place, Report
@@ -113,13 +112,13 @@ def choose_files(names: Sequence[str]) -> tuple[str, ...] | Question:
     """A folder's only Compose file that may be for production, or none for a lone Dockerfile. Raises RefusedError."""
     found = tuple(sorted(set(filter(is_compose_file, names)).difference(override_files(names))))
     if not found and DOCKERFILE not in names:
-        raise RefusedError(f"the project has neither a {FILE_NAMES[0]} nor a {DOCKERFILE}: name its file with -c")
+        raise RefusedError(f"the project has neither a {STACK_FILE_NAMES[0]} nor a {DOCKERFILE}: name its file with -c")
     if len(found) == 1 and _FOR_DEVELOPERS.search(found[0]):
         text = f"{found[0]} seems to be for developers. Use it, or only the {DOCKERFILE}?"
         return Question(Flag.FILE, text, (found[0], DOCKERFILE)) if DOCKERFILE in names else found
     found = tuple(name for name in found if not _FOR_DEVELOPERS.search(name)) or found
     if len(found) > 1:
-        likely = max(found, key=lambda name: ("prod" in name, name in FILE_NAMES))
+        likely = max(found, key=lambda name: ("prod" in name, name in STACK_FILE_NAMES))
         text = "Which Compose file is for production? To merge several, pass -c for each."
         return Question(Flag.FILE, text, found, likely=likely)
     return found
@@ -193,4 +192,4 @@ def _builds(document: Section, host: Host, report: Report) -> dict[str, Mapping[
     services = document.section("services") | document.section("disabled")
     unnamed = Section(Place(), **{name: service.without("image") for name, service in services.items()})
     namespace = Namespace("", Section(Place(), services=unnamed), report)
-    return {build.service: build.keys for build in take_builds(namespace, host)}
+    return {build.service: build.keys for build in take_builds(namespace, host, "")}

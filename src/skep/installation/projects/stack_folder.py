@@ -2,7 +2,7 @@
 
 import shutil
 import signal
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
@@ -29,10 +29,8 @@ _STOPS = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT}
 
 def find_destination(secrets: Secrets, name: str) -> Destination:
     """The place of a new stack. Raises RefusedError if its name is invalid or taken, and InvalidError."""
-    if fault := name_fault(name):
-        raise RefusedError(f"the stack's name {fault}")
     folder = secrets.folder
-    _require_free(folder, name)
+    require_new_name(folder, name)
     settings, faults = read_document(folder.settings_path, named=True)
     if faults:
         raise InvalidError(faults)
@@ -43,7 +41,10 @@ def find_destination(secrets: Secrets, name: str) -> Destination:
     return Destination(name, str(folder.stacks_path / name), folder.marker.defaults, names, neighbours)
 
 
-def _require_free(folder: Folder, name: str) -> None:
+def require_new_name(folder: Folder, name: str) -> None:
+    """Raise RefusedError if a stack's name is invalid or taken."""
+    if fault := name_fault(name):
+        raise RefusedError(f"the stack's name {fault}")
     for path in folder.stacks_path.glob("*"):
         if path.name.lower() == name.lower():
             advice = f"choose another name. To take its project's changes over, run `{update_command(path.name)}`"
@@ -51,22 +52,33 @@ def _require_free(folder: Folder, name: str) -> None:
 
 
 def write_draft(draft: Draft, secrets: Secrets) -> None:
+    """Write a project's stack. Raises a SkepError."""
+    write_stack(secrets, draft.name, draft.files(), draft.secrets, draft.ignore_rules)
+
+
+def write_stack(
+    secrets: Secrets,
+    name: str,
+    files: Mapping[str, bytes],
+    values: Mapping[str, bytes],
+    ignore_rules: Collection[tuple[Path, str]] = (),
+) -> None:
     """Write the secrets, and then the stack in one step, so that it never lacks its variables. Raises a SkepError."""
     stacks = secrets.folder.stacks_path
-    with writing(stacks / draft.name):
+    with writing(stacks / name):
         stacks.mkdir(exist_ok=True)
         with lock_folder(stacks), TemporaryDirectory(prefix=".add-", dir=stacks) as hidden:
-            _require_free(secrets.folder, draft.name)
-            missing = _missing_secrets(draft, secrets)
-            staged = Path(hidden, draft.name)
-            for path, content in draft.files().items():
+            require_new_name(secrets.folder, name)
+            missing = _missing_secrets(name, values, secrets)
+            staged = Path(hidden, name)
+            for path, content in files.items():
                 (staged / path).parent.mkdir(parents=True, exist_ok=True)
                 write_atomically(staged / path, content, sync=True, mode=PUBLIC_MODE)
-            for file, rule in sorted(draft.ignore_rules):
+            for file, rule in sorted(ignore_rules):
                 _append_rule(file, rule)
-            for name in missing:
-                secrets.put(name, draft.secrets[name])
-            staged.rename(stacks / draft.name)
+            for secret in missing:
+                secrets.put(secret, values[secret])
+            staged.rename(stacks / name)
 
 
 def _append_rule(file: Path, rule: str) -> None:
@@ -78,14 +90,14 @@ def _append_rule(file: Path, rule: str) -> None:
             stream.write((line_end if old and not old.endswith(b"\n") else b"") + rule.encode() + line_end)
 
 
-def _missing_secrets(draft: Draft, secrets: Secrets) -> list[str]:
+def _missing_secrets(stack: str, values: Mapping[str, bytes], secrets: Secrets) -> list[str]:
     """The secrets to write. An interrupted run leaves equal ones. Raises RefusedError if one has another value."""
     existing = set(secrets.names())
-    for name in sorted(existing & {*draft.secrets, draft.name + ENV_SECRET}):
-        if secrets.get(name) != draft.secrets.get(name):
+    for name in sorted(existing & {*values, stack + ENV_SECRET}):
+        if secrets.get(name) != values.get(name):
             advice = f"choose another name for the stack, or run `skep secret rm {name}` if nothing needs it"
-            raise RefusedError(f"the secret {name} exists, and differs from the project's files: {advice}")
-    missing = [name for name in draft.secrets if name not in existing]
+            raise RefusedError(f"the secret {name} exists, and differs from that of the new stack: {advice}")
+    missing = [name for name in values if name not in existing]
     for name in missing:
         secrets.check_name(name, replace=False)
     return missing

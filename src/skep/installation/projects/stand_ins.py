@@ -14,9 +14,8 @@ from skep.installation.projects.project import ProjectFiles, choose_files, doten
 from skep.installation.projects.questions import USE, Answers, Flag
 from skep.model.databases import is_within
 from skep.model.errors import RefusedError
-from skep.model.folder import ENV_FILE
+from skep.model.folder import ENV_FILE, STACK_FILE_NAMES
 from skep.model.paths import PATH_LABEL
-from skep.specs.compose.folder import FILE_NAMES
 from skep.specs.compose.host import absolute
 
 
@@ -75,7 +74,7 @@ class StandIns:
             return []
         stored = self._existing.answers.files
         gone = [name for name in stored if not self._is_file(absolute(self._local.root, name))]
-        is_renamed = len(stored) == 1 and stored[0] in FILE_NAMES and any(map(is_compose_file, self._names))
+        is_renamed = len(stored) == 1 and stored[0] in STACK_FILE_NAMES and any(map(is_compose_file, self._names))
         if gone and not answers.files and not is_renamed:
             raise RefusedError(f"the project no longer has {', '.join(gone)}: name its Compose files with -c")
         found = answers.files or (() if gone else stored) or choose_files(self._names)

@@ -44,19 +44,23 @@ def check_draft(draft: Draft, defaults: Defaults) -> None:
 
 def read_changed(folder: FolderFiles, name: str, files: Changes, secrets: Mapping[str, bytes]) -> Stack:
     """One stack of a folder, as it would be with these files of its own, and these secrets. Raises InvalidError."""
-    values = {f"{SECRETS}/{secret}{SUFFIX}": value for secret, value in secrets.items()}
-    changes = {f"{STACKS}/{name}/{path}": content for path, content in files.items()} | dict.fromkeys(values, b"")
-    changed = replace(
-        folder,
-        read=partial(_read, folder, changes),
-        entries=lambda path: [name] if path == STACKS else _entries(folder, changes, path),
-        secret=lambda path: values[path] if path in values else folder.secret(path),
-        records={},
-    )
-    stacks, faults = read_folder(changed, "")
+    stacks, faults = read_folder(with_changes(folder, name, files, secrets), "", only=[name], sandboxes=[name])
     if faults:
         raise InvalidError(faults[name])
     return stacks[0].stack
+
+
+def with_changes(folder: FolderFiles, name: str, files: Changes, secrets: Mapping[str, bytes]) -> FolderFiles:
+    """The folder with these files of the stack `name`, with these secrets, and without builds."""
+    values = {f"{SECRETS}/{secret}{SUFFIX}": value for secret, value in secrets.items()}
+    changes = {f"{STACKS}/{name}/{path}": content for path, content in files.items()} | dict.fromkeys(values, b"")
+    return replace(
+        folder,
+        read=partial(_read, folder, changes),
+        entries=partial(_entries, folder, changes),
+        secret=lambda path: values[path] if path in values else folder.secret(path),
+        records={},
+    )
 
 
 def _changed_values(draft: Draft, stack: Stack) -> Iterator[Fault]:

@@ -89,7 +89,10 @@ def hold_obstacle(before: JsonObject, after: JsonObject, options: ServiceOptions
 
 
 def _may_get_requests(labels: JsonObject) -> bool:
-    """Whether a service is no carrier of a hold, and no part of a sandbox, whose names no proxy can look up."""
+    """Whether a service is no carrier of a hold, and no part of a sandbox.
+
+    A sandbox has none of the site's domains, and only its own full names on a network of the proxies.
+    """
     return not is_carrier(labels) and SANDBOX_LABEL not in labels
 
 

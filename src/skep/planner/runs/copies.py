@@ -6,11 +6,8 @@ from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, o
 from skep.model.placeholders import with_workload
 from skep.model.runs import JOB_LABEL, RUN_LABEL, StoredRun
 from skep.model.spec import WorkloadSpec
+from skep.model.tool_labels import inert_labels
 from skep.planner.render.service_spec import CONTROLLER_LABEL, if_set
-
-_PROXIES = ("traefik.", "caddy", "com.df.", "easyhaproxy.", "haproxy.", "nginx", "bunkerweb.", "tsdproxy.")
-_MANAGERS = ("skep.", "swarm.", "com.docker.", "ofelia.", "docker-volume-backup.", "shepherd.", "gantry.")
-"""Prefixes of the labels by which a proxy sends traffic to a service, or a tool starts, updates or prunes it."""
 
 _NO_CHECK: Json = {"Test": ["NONE"]}
 """Turns the health check off. A server's health check would kill any other program."""
@@ -73,11 +70,6 @@ def kept_entrypoint(spec: WorkloadSpec) -> Sequence[str]:
 
 def _labels(labels: JsonObject, name: str, controller: str) -> JsonObject:
     return {**inert_labels(labels), RUN_LABEL: name, CONTROLLER_LABEL: controller}
-
-
-def inert_labels(labels: JsonObject) -> JsonObject:
-    """The labels without those that proxies and other tools act on."""
-    return {key: value for key, value in labels.items() if not key.lower().startswith(_PROXIES + _MANAGERS)}
 
 
 def restarted(job: JsonObject) -> JsonObject:

@@ -1,6 +1,9 @@
 """Decides what a sandbox gets from its original. `model/sandboxes.py` defines these nouns.
 
-`rescues.py` copies some running services under a new name. `closing.py` takes from a stack all that reaches beyond it.
-`guards.py` keeps sandboxes and ordinary stacks from replacing each other, and has the risk of a removal.
+`rescues.py` copies some running services under a new name. `guards.py` keeps sandboxes and ordinary stacks from
+replacing each other, and has the risks of a removal and of a way out. `addresses.py` keeps their domains apart, and
+`fills.py` words the restore of an original's data.
+
+`specs/compose/sandboxes.py` reads the sandboxes that have a file, and `model/closing.py` closes all kinds.
 `controller/sandboxes/` observes and acts.
 """

@@ -1,45 +1,85 @@
-"""The rules that keep a sandbox from taking or deleting the data of anything else."""
+"""The rules that keep a sandbox from taking or deleting the data of anything else, and from opening unasked."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from skep.model import suggest
 from skep.model.errors import Fault
-from skep.model.json import list_at, object_at, value_at
+from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.risks import Risk, RiskKind
-from skep.model.sandboxes import SANDBOX_LABEL
-from skep.model.spec import StackSpec
+from skep.model.sandboxes import OUTSIDE_LABEL, SandboxKind
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.planner.explain.object_problems import listing
 
 
 def replacement_faults(stored: StackSpec, sent: StackSpec, *, is_removed: bool) -> Iterator[Fault]:
     """Refuse a deploy that would turn a stack into a sandbox, or a sandbox into anything else."""
-    if stored.contents.sandbox != sent.contents.sandbox:
-        yield Fault(taken_text(stored, is_removed=is_removed))
+    if stored.contents.sandbox == sent.contents.sandbox:
+        return
+    keeps_volumes = {stored.sandbox_kind, sent.sandbox_kind} <= {None, SandboxKind.STAGING}
+    if is_removed or not keeps_volumes:
+        yield Fault(taken_text(stored, is_removed=is_removed), lasting=not is_removed)
+        return
+    sandbox = stored.contents.sandbox
+    state = f"a sandbox of {sandbox.of}" if sandbox else "no sandbox"
+    yield Fault(
+        f"the running stack {stored.name} is {state}, and a deploy cannot change that. To replace it, first run "
+        f"`skep stack rm {stored.name} --wait`. The new stack then gets its volumes, with all their data",
+        lasting=True,
+    )
 
 
 def taken_text(stored: StackSpec, *, is_removed: bool) -> str:
     """Say that the name belongs to this stack."""
     name = stored.name
+    sandbox = stored.contents.sandbox
     if is_removed:
         return f"stack {name} is still being removed. Try again, or choose another name"
-    if sandbox := stored.contents.sandbox:
+    if sandbox and stored.sandbox_kind is SandboxKind.RESCUE:
         return (
             f"{name} is a rescue of stack {sandbox.of}, and `skep wait stack/{name}` waits until it runs. "
             f"Choose another name, or delete its data with `{suggest.remove_rescue(name)}`"
         )
+    if sandbox and stored.sandbox_kind is SandboxKind.PREVIEW:
+        return (
+            f"{name} is a preview of {sandbox.folder}. Choose another name, or delete its data with "
+            f"`skep stack rm {name} --wait`"
+        )
     return f"stack {name} exists. Choose another name"
 
 
-def own_volumes(stack: StackSpec) -> list[str]:
-    """The volumes that a sandbox creates with its label."""
+def named_volumes(stack: StackSpec) -> list[str]:
+    """The volumes that the services mount. Those of a sandbox are all its own."""
     containers = (object_at(service.body, "TaskTemplate", "ContainerSpec") for service in stack.contents.services)
-    mounts = (mount for container in containers for mount in list_at(container, "Mounts"))
-    own = (mount for mount in mounts if value_at(mount, "VolumeOptions", "Labels", SANDBOX_LABEL) == stack.name)
-    return sorted({str(value_at(mount, "Source")) for mount in own})
+    mounts = (object_at(mount) for container in containers for mount in list_at(container, "Mounts"))
+    return sorted({str(mount["Source"]) for mount in mounts if mount.get("Type") == "volume" and mount.get("Source")})
 
 
 def removal_risks(stack: StackSpec) -> Iterator[Risk]:
     """The loss of a rescue's data. Retention may have removed its backup since, and a user may have loaded more."""
-    if stack.contents.sandbox and (volumes := own_volumes(stack)):
+    if stack.sandbox_kind is SandboxKind.RESCUE and (volumes := named_volumes(stack)):
         text = f"the data of the rescue is deleted with it, in {listing(volumes)}"
         yield Risk(RiskKind.RESCUE_DELETED, text, names=(stack.name,))
+
+
+def has_way_out(service: JsonObject) -> bool:
+    """Whether the service with this spec belongs to a sandbox, and can reach the outside."""
+    return value_at(service, "Labels", OUTSIDE_LABEL) is not None
+
+
+def opening_risks(stack: StackSpec, deployed: Sequence[WorkloadSpec]) -> Iterator[Risk]:
+    """The risk of giving a way out to a sandbox that may have its original's data. `deployed` are its services now."""
+    sandbox = stack.contents.sandbox
+    if not (sandbox and any(mount.type == "volume" for spec in deployed for mount in spec.mounts)):
+        return
+    open_now = _open_services(spec.stack.body for spec in deployed if spec.stack)
+    opened = _open_services(service.body for service in stack.contents.services) - open_now
+    if names := sorted(opened):
+        text = (
+            f"{listing(names)} would reach the outside. If the sandbox has data of {sandbox.of}, mail settings and "
+            "queued messages in it could reach real people"
+        )
+        yield Risk(RiskKind.SANDBOX_OPENED, text, names=tuple(names))
+
+
+def _open_services(services: Iterable[JsonObject]) -> set[str]:
+    return {str(service["Name"]) for service in services if has_way_out(service)}

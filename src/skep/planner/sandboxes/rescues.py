@@ -12,6 +12,8 @@ from functools import cached_property
 from skep.model.backup_policy import StackPolicy
 from skep.model.backup_sets import BackupSet
 from skep.model.builds import is_build
+from skep.model.closing import closed
+from skep.model.container_variables import variables_of, with_variables
 from skep.model.databases import SERVERS, Database
 from skep.model.durations import time_text
 from skep.model.errors import RefusedError
@@ -27,7 +29,6 @@ from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.service_spec import if_set
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sandboxes.closing import closed
 from skep.planner.sets.app_requests import is_harmless
 from skep.planner.sets.selection import short_name
 
@@ -100,8 +101,8 @@ class Rescue:
             backup=StackPolicy(repository, while_=self.original.policy.while_),
             defaults=self.declared.defaults,
         )
-        stack = StackSpec(self.name, contents, self.original.cluster, resolve_image="never")
-        return closed(stack, Sandbox(self.original.name))
+        contents = closed(contents, self.name, Sandbox(self.original.name))
+        return StackSpec(self.name, contents, self.original.cluster, resolve_image="never")
 
     def plan(self, backup: BackupSet, repository: str, remarks: Sequence[Remark]) -> StackTransferPlanView:
         """The plan for this `share_of` a backup."""
@@ -144,21 +145,24 @@ class Rescue:
         body: JsonObject = {
             **origin.body,
             "Name": f"{self.name}_{name}",
-            "TaskTemplate": {
-                **task,
-                "ContainerSpec": _with_superuser(container, origin.options.database),
-                # The variables may name a service in full. That name now leads to its copy.
-                "Networks": [*list_at(task, "Networks"), {"Aliases": [spec.name]}],
-            },
+            "Mode": {"Replicated": {"Replicas": 1}},
+            "TaskTemplate": {**task, "ContainerSpec": _with_superuser(container, origin.options.database)},
         }
         image = spec.image if is_build(spec.image) else self.images.get(spec.name, spec.image)
         service = StackService(name, body, self._dependencies(name), options=self._options(origin.options))
         return service.with_image(image)
 
     def _options(self, options: ServiceOptions) -> ServiceOptions:
+        """The options about data. A rescue has no domain, so it has none of the others."""
         names = self.volumes
-        return replace(
-            options,
+        return ServiceOptions(
+            dump=options.dump,
+            load=options.load,
+            verify=options.verify,
+            database=options.database,
+            hidden=options.hidden,
+            compose=options.compose,
+            own_start_period=options.own_start_period,
             dump_of=names.get(options.dump_of, ""),
             disposable=tuple(names[volume] for volume in options.disposable if volume in names),
             whiles=tuple((names[volume], while_) for volume, while_ in options.whiles if volume in names),
@@ -185,7 +189,5 @@ def _with_superuser(container: JsonObject, database: Database) -> JsonObject:
     """The container with variables that tell the password of a database's superuser, even if the original's do not."""
     if not database:
         return container
-    variables = dict(str(entry).partition("=")[::2] for entry in list_at(container, "Env"))
-    own = SERVERS[database].copy_variables(variables)
-    kept = [entry for entry in list_at(container, "Env") if str(entry).partition("=")[0] not in own]
-    return {**container, **if_set(Env=[*kept, *map("=".join, own.items())])}
+    own = SERVERS[database].copy_variables(variables_of(container))
+    return {**container, **if_set(Env=with_variables(container, own))}

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.app_jobs import AppOrder, AppRole
+from skep.model.container_variables import variables_of, with_variables
 from skep.model.databases import KNOWN_RECIPES, SERVERS, Database, port_of, server_of
 from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
@@ -336,8 +337,7 @@ def _variables(original: Original, own: Mapping[str, str]) -> list[Json]:
     words = [str(word) for key in ("Command", "Args") for word in list_at(original.container, key)]
     if (original.database or original.has_report) and (port := port_of(words)):
         own = {**own, "SKEP_PORT": port}
-    variables = [entry for entry in list_at(original.container, "Env") if str(entry).partition("=")[0] not in own]
-    return [*variables, *map("=".join, own.items())]
+    return with_variables(original.container, own)
 
 
 def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str]) -> JsonObject:
@@ -366,8 +366,7 @@ def _copy_fields(order: AppOrder, original: Original, labels: Mapping[str, str])
 def _copy_variables(order: AppOrder, original: Original) -> Mapping[str, str]:
     """The variables that the copy of a database gets in place of the original's."""
     database = original.database or server_of(order.recipe)
-    variables = dict(str(entry).partition("=")[::2] for entry in list_at(original.container, "Env"))
-    return SERVERS[database].copy_variables(variables) if database else {}
+    return SERVERS[database].copy_variables(variables_of(original.container)) if database else {}
 
 
 def is_harmless(mount: JsonObject) -> bool:

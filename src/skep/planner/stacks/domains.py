@@ -17,6 +17,7 @@ from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.passwords import PORT_BESIDE_PASSWORD
 from skep.model.remarks import Remark
 from skep.model.routers import implied_labels, password_label, router_labels
+from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.stack import ServiceOptions, StackService
 from skep.model.views import FieldView
 from skep.planner.explain.object_problems import listing
@@ -42,7 +43,7 @@ def domain_path(service: StackService, name: str = "") -> str:
 def router_faults(service: StackService) -> Iterator[Fault]:
     """Find a request whose settings and spec disagree. The reader of stack files never sends one."""
     options = service.options
-    networks = (value_at(network, "Target") for network in list_at(service.body, "TaskTemplate", "Networks"))
+    networks = (str(value_at(network, "Target")) for network in list_at(service.body, "TaskTemplate", "Networks"))
     if not options.domains:
         if options.port or options.middlewares or options.redirects:
             yield Fault("is missing, but the service has a port, middlewares or redirects for it", domain_path(service))
@@ -54,7 +55,7 @@ def router_faults(service: StackService) -> Iterator[Fault]:
         yield Fault(REDIRECT_BESIDE_PATH, domain_path(service, options.redirects[0]))
     elif options.schedule:
         yield Fault("needs a service that runs all the time, but this one has a schedule", domain_path(service))
-    elif not (options.port and _is_routed(service) and PROXY_NETWORK in networks):
+    elif not (options.port and _is_routed(service) and {PROXY_NETWORK, SANDBOXES_NETWORK}.intersection(networks)):
         message = "lacks its port, labels or network in the service's spec. Deploy from the stack file"
         yield Fault(message, domain_path(service))
     elif options.password and list_at(service.body, "EndpointSpec", "Ports"):

@@ -11,6 +11,7 @@ Start at `reader.py`, which runs these steps:
    (validate). It follows `include` and `extends`, and combines the files with `merge.py` into one project.
    In an installation, `paths.py` then replaces the mounts of `./paths`. `left_out_ports.py` and `swarm_defaults.py`
    adapt a file that was written for Compose. `overrides.py` warns of the mounts that an including file hides.
+   A sandbox is read over its original's file, and `sandboxes.py` keeps the two apart.
 2. `service.py` builds the body of each service, and `objects.py` those of the networks, configs and secrets.
 3. `extension.py` reads skep's own settings, under the key `x-skep`. `domains.py` turns one of them into Docker's.
 4. `builds.py` resolves the `build` keys of an installation's services, and supplies their images.

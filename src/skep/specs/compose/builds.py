@@ -108,13 +108,11 @@ def build_key(node: Node, place: Place, context: Context) -> list[_Written] | No
     return None
 
 
-def take_builds(namespace: Namespace, host: Host) -> list[ServiceBuild]:
-    """The builds of the active services, without their secrets.
+def take_builds(namespace: Namespace, host: Host, stack: str) -> list[ServiceBuild]:
+    """The builds of the active services, without their secrets. They are named after `stack`.
 
     Each of these services gets its `image` in place, and so do the services that only name the same image.
     """
-    # The folder names the records, since a deploy by hand may give the stack another name.
-    stack = posixpath.basename(host.stack_folder.directory) if host.stack_folder else namespace.stack
     services = namespace.project.section("services")
     root = posixpath.normpath(f"{host.stack_folder.directory}/../..") if host.stack_folder else host.directory
     builds = []

@@ -10,7 +10,7 @@ from skep.specs.compose import scalars
 from skep.specs.compose.engine_only import TMPFS_OPTIONS, tmpfs_options
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Section
-from skep.specs.compose.yaml_tree import Node, parse
+from skep.specs.compose.yaml_tree import child_of, parse
 
 _SHARED_MEMORY = "/dev/shm"
 _SHARED_NETWORK = (
@@ -24,15 +24,11 @@ def has_key(text: str, file: str, report: Report) -> bool:
     if EXTENSION not in text or "compose" not in text:
         return False
     for root in report.in_compose(Place(), lambda *given: [parse(*given)], text, file):
-        node = _child(_child(root, EXTENSION), "compose")
+        node = child_of(child_of(root, EXTENSION), "compose")
         if node and isinstance(node.value, str):
             with suppress(ValueError):
                 return scalars.boolean(node.value)
     return False
-
-
-def _child(node: Node | None, key: str) -> Node | None:
-    return node.value.get(key) if node and isinstance(node.value, dict) else None
 
 
 def check_key(document: Section, report: Report, *, may_have_key: bool) -> None:

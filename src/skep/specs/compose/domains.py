@@ -57,8 +57,10 @@ def _middleware(node: Node, place: Place, context: Context) -> str:
 
 
 def _password(node: Node, place: Place, context: Context) -> str:
-    """The digest of a password."""
+    """The digest of a password, or "" for `false`. A variable cannot turn the password off."""
     password = text(node, place, context)
+    if password.lower() == "false" and node.template in ("", password):
+        return ""
     if message := password_fault(password):
         raise ValueError(message)
     return password_digest(password)
@@ -100,7 +102,7 @@ def with_domains(options: ServiceOptions, service: Section, body: JsonObject, re
         report.error(own.at("redirect"), "repeats a name of `domain`; keep each name in only one of the two")
     elif own.get("redirect") and any(map(has_path, own.get("domain", ()))):
         report.error(own.at("redirect"), REDIRECT_BESIDE_PATH)
-    if "password" in own.places and list_at(body, "EndpointSpec", "Ports"):
+    if own.get("password") and list_at(body, "EndpointSpec", "Ports"):
         report.error(own.at("password"), PORT_BESIDE_PASSWORD)
     _check_labels(service, report)
     return replace(

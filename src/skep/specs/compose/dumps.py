@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 from typing import NamedTuple
 
+from skep.model.container_variables import variables_of
 from skep.model.database_images import has_official_layout, has_own_layout, server_in
 from skep.model.database_servers.postgres import FORMER_DATA
 from skep.model.databases import SERVERS, Database, DataFolder, data_folder, has_former_mount, suitable_database
@@ -103,7 +104,7 @@ class _Server(NamedTuple):
 
 def _server_of(body: JsonObject) -> _Server:
     container = object_at(body, "TaskTemplate", "ContainerSpec")
-    variables = dict(str(entry).partition("=")[::2] for entry in list_at(container, "Env"))
+    variables = variables_of(container)
     words = [str(word) for key in ("Command", "Args") for word in list_at(container, key)]
     mounts = {}
     for mount in map(object_at, list_at(container, "Mounts")):

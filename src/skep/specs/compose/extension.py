@@ -5,7 +5,7 @@ from typing import get_args
 
 from skep.model.json import JsonObject
 from skep.model.stack import LeftField, Overlap, ServiceOptions
-from skep.specs.compose import backups, domains, dumps, release_jobs, scalars, schedules, urls
+from skep.specs.compose import backups, domains, dumps, release_jobs, sandboxes, scalars, schedules, urls
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Files
 from skep.specs.compose.sample_values import KEEP_SAMPLES
@@ -36,6 +36,7 @@ ON_FILE = {
             "compose": scalar(scalars.boolean),
             "unsaved": _UNSAVED,
             KEEP_SAMPLES: list_of(text),
+            **sandboxes.ON_FILE,
         }
     )
 }
@@ -54,6 +55,7 @@ ON_SERVICE = {
             **domains.KEYS,
             **urls.KEYS,
             **dumps.KEYS,
+            **sandboxes.ON_SERVICE,
         }
     )
 }

@@ -10,17 +10,18 @@ from functools import cache
 from skep.model.build_record import Records, decode_records
 from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
-from skep.model.folder import BUILDS_FILE, SECRETS, STACKS, env_secret_file
+from skep.model.folder import BUILDS_FILE, SECRETS, STACK_FILE_NAMES, STACKS, env_secret_file
 from skep.model.spec import StackSpec
 from skep.model.stack import OnRollback, ServiceOptions, StackContents
+from skep.model.user_text import decode
 from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
+from skep.specs.compose.sandbox_key import is_sandbox_file
 from skep.specs.parse import SourceFile, parse
 from skep.specs.short_forms import name_fault
 from skep.specs.stack import request_text
 from skep.specs.stack_size import size_fault
 
-FILE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml", "stack.yaml", "stack.yml")
 OUTSIDE = "it is outside the installation's folder"
 
 _ROOT = "/.installation"
@@ -65,6 +66,12 @@ class FolderStack:
         """The spec by which to judge its backups without a server."""
         return self.completed or self.spec
 
+    @property
+    def owner(self) -> str:
+        """The stack whose folder has the project's files: this one, or the original of a sandbox."""
+        sandbox = self.spec.contents.sandbox
+        return sandbox.of if sandbox else self.spec.name
+
 
 def read_folder(
     files: FolderFiles,
@@ -72,28 +79,54 @@ def read_folder(
     guard: Callable[[str], AbstractContextManager[object]] = nullcontext,
     *,
     only: Collection[str] | None = None,
+    sandboxes: Collection[str] = (),
 ) -> tuple[list[FolderStack], dict[str, tuple[Fault, ...]]]:
     """The valid stacks, and the faults of the others by name. Raises InvalidError if they cannot be listed.
 
     `guard` gets the place of each stack, and surrounds its reading. `only` limits the reading to these stacks.
+    A sandbox is read only if it is among the `sandboxes`, so that it never holds up the other stacks.
     """
     files = replace(files, entries=cache(files.entries))  # each file of each stack is looked up among the secrets
     stacks: list[FolderStack] = []
     faults: dict[str, tuple[Fault, ...]] = {}
-    names = _entries(files, STACKS) if STACKS in _entries(files, ".") else []
+    names = _stack_names(files)
     for name in (name for name in names if only is None or name in only):
+        if name not in sandboxes and is_sandbox(files, name):
+            continue
         place = f"{STACKS}/{name}"
         stem, suffix = posixpath.splitext(name)
         try:
             if entries := _entries(files, place, may_be_file=True):
                 with guard(place):
-                    stacks.append(_read_stack(name, entries, files, cluster))
+                    stacks.append(_read_stack(name, entries, files, cluster, name))
             elif suffix in (".yaml", ".yml"):
                 fault = Fault(f"each stack needs a folder: move it to {STACKS}/NAME/compose.yaml", file=place)
                 faults[name if stem in names or stem in faults else stem] = (fault,)
         except InvalidError as error:
             faults[name] = error.faults
     return stacks, faults
+
+
+def read_sandbox(files: FolderFiles, cluster: str, folder: str, name: str) -> FolderStack:
+    """The sandbox of this folder, as the stack `name`. Raises InvalidError with all faults."""
+    return _read_stack(folder, _entries(files, f"{STACKS}/{folder}"), files, cluster, name)
+
+
+def sandboxes_in(files: FolderFiles) -> list[str]:
+    """The names of the folder's sandboxes, valid or not. Raises InvalidError if the stacks cannot be listed."""
+    return [name for name in _stack_names(files) if is_sandbox(files, name)]
+
+
+def is_sandbox(files: FolderFiles, name: str) -> bool:
+    """Whether the stack file in `stacks/NAME` declares a sandbox. The reading of a stack reports an unreadable file."""
+    with suppress(OSError, InvalidError):
+        file = _stack_file(name, files.entries(f"{STACKS}/{name}"))
+        return is_sandbox_file(decode(files.read(file), "replace"))
+    return False
+
+
+def _stack_names(files: FolderFiles) -> list[str]:
+    return _entries(files, STACKS) if STACKS in _entries(files, ".") else []
 
 
 def recorded_builds(read: Callable[[str], bytes]) -> Records:
@@ -116,9 +149,9 @@ def _entries(files: FolderFiles, place: str, *, may_be_file: bool = False) -> li
         raise InvalidError([Fault(f"can't read {place}: {error.strerror}")]) from error
 
 
-def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster: str) -> FolderStack:
-    """Read stacks/NAME, which has these entries. Raises InvalidError with all faults."""
-    file = _stack_file(name, entries)
+def _read_stack(folder: str, entries: Collection[str], files: FolderFiles, cluster: str, name: str) -> FolderStack:
+    """Read stacks/FOLDER, which has these entries, as the stack `name`. Raises InvalidError with all faults."""
+    file = _stack_file(folder, entries)
     host = Host(
         lambda path: files.read(_inside(path)),
         {},
@@ -127,7 +160,7 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
         env_secret=lambda path: _env_secret(files, path),
         is_folder=True,
         records=lambda: recorded_builds(files.read) if files.records is None else files.records,
-        stack_folder=StackFolder(f"{_ROOT}/{STACKS}/{name}", lambda path: _entries_inside(files, _inside(path))),
+        stack_folder=StackFolder(f"{_ROOT}/{STACKS}/{folder}", lambda path: _entries_inside(files, _inside(path))),
         defaults=files.defaults,
     )
     stack = read_stack([file], name, host)
@@ -139,9 +172,11 @@ def _read_stack(name: str, entries: Collection[str], files: FolderFiles, cluster
     except InvalidError as error:
         raise InvalidError([stack.encrypted.removed_from(replace(fault, line=0)) for fault in error.faults]) from None
     overrides = sorted(
-        entry for entry in entries if entry not in FILE_NAMES and entry.replace(".override", "") in FILE_NAMES
+        entry
+        for entry in entries
+        if entry not in STACK_FILE_NAMES and entry.replace(".override", "") in STACK_FILE_NAMES
     )
-    ignored = (Fault(f"is not merged into {file}", file=f"{STACKS}/{name}/{entry}") for entry in overrides)
+    ignored = (Fault(f"is not merged into {file}", file=f"{STACKS}/{folder}/{entry}") for entry in overrides)
     stack = replace(stack, warnings=(*stack.warnings, *ignored))
     spec = StackSpec(name, stack.contents, cluster, resolve_image="changed")
     return FolderStack(file, stack, spec, _mark(name, stack.contents, files))
@@ -183,11 +218,11 @@ def _entries_inside(files: FolderFiles, path: str) -> Collection[str]:
 
 def _stack_file(name: str, entries: Collection[str]) -> str:
     """The path of a stack's only stack file. Raises InvalidError for a bad name, or without exactly one file."""
-    found = [file for file in FILE_NAMES if file in entries]
+    found = [file for file in STACK_FILE_NAMES if file in entries]
     if fault := name_fault(name):
         message = f"the stack's name {fault}"
     elif not found:
-        message = f"has no {FILE_NAMES[0]}; if it only holds files that stacks include, move it out of {STACKS}/"
+        message = f"has no {STACK_FILE_NAMES[0]}; if it only holds files that stacks include, move it out of {STACKS}/"
     elif "." in name:
         message = f"a Swarm allows no dot in the names of services; rename the folder to {name.replace('.', '-')}"
     elif len(found) > 1:

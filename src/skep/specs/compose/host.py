@@ -12,6 +12,7 @@ from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose import ciphertext
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
+from skep.specs.compose.sandbox_values import SandboxValues
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
@@ -79,14 +80,18 @@ def absolute(directory: str, path: str) -> str:
 
 
 class Files:
-    """Reads each file once, and reports a failure at the place that refers to the file."""
+    """Reads each file once, and reports a failure at the place that refers to the file.
+
+    `sandbox` is set while a sandbox is read. All files of variables and all secrets then pass through it.
+    """
 
     def __init__(self, host: Host, report: Report) -> None:
         self._host = host
         self._report = report
-        self._contents: dict[tuple[str, bool], bytes] = {}
+        self._contents: dict[tuple[str, bool, bool], bytes] = {}
         self._counted: set[str] = set()
         self.decrypted: set[str] = set()
+        self.sandbox: SandboxValues | None = None
 
     def count(self, path: str, place: Place) -> None:
         """Count a file or folder towards the stack's limit, once for all its uses."""
@@ -100,7 +105,7 @@ class Files:
 
     def names(self) -> frozenset[str]:
         """The names of the files that were read."""
-        return frozenset(self.name(path) for path, _ in self._contents)
+        return frozenset(self.name(path) for path, _, _ in self._contents)
 
     def is_encrypted_env(self, path: str) -> bool:
         """Whether a secret stands in for this `.env`. Its content is then read exactly as the plain file's would be."""
@@ -127,15 +132,16 @@ class Files:
         may_be_cut: a file above FILE_BYTES_MAX is no error, and only its start is returned. The caller refuses it.
         """
         failed = f"can't read {place.quote(self.name(path))}"
-        if (path, decrypt) not in self._contents:
+        key = (path, decrypt, is_text)
+        if key not in self._contents:
             self.count(path, place)
             try:
-                self._contents[path, decrypt] = self._read(path, decrypt)
+                self._contents[key] = self._read(path, decrypt, is_text)
             except OSError as error:
                 if required or not isinstance(error, FileNotFoundError | IsADirectoryError):
                     self._report.error(place, f"{failed}: {error.strerror or 'no such file'}")
                 return None
-        content = self._contents[path, decrypt]
+        content = self._contents[key]
         self._report.count(DATA_BYTES, len(content), place)
         if len(content) > FILE_BYTES_MAX and not may_be_cut:
             self._report.error(place, f"{failed}: {TOO_LARGE}")
@@ -150,13 +156,20 @@ class Files:
             self._report.warn(place, _PASSED_ON.format(tool))
         return content
 
-    def _read(self, path: str, decrypt: bool) -> bytes:
-        if secret := self._host.env_secret(path):
-            return self._read_env_secret(path, secret, decrypt)
-        if decrypt and (value := self._host.secret(path)) is not None:
+    def _read(self, path: str, decrypt: bool, is_text: bool) -> bytes:
+        secret = self._host.env_secret(path)
+        if decrypt and not secret and (value := self._secret(path, is_text)) is not None:
             self.decrypted.add(path)
             return value
-        return self._host.read(path)
+        content = self._read_env_secret(path, secret, decrypt) if secret else self._host.read(path)
+        if self.sandbox:
+            return self.sandbox.dotenv(path, content, self.name(path), is_encrypted=bool(secret))
+        return content
+
+    def _secret(self, path: str, is_text: bool) -> bytes | None:
+        if self.sandbox:
+            return self.sandbox.secret(path, self.name(path), self._host.secret, is_env=is_text)
+        return self._host.secret(path)
 
     def _read_env_secret(self, path: str, secret: str, decrypt: bool) -> bytes:
         """The content of an encrypted `.env`. Neither file wins over the other, since git may have only one of them."""

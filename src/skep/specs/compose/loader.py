@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cached_property, reduce
 
-from skep.specs.compose import compose_key, plain_passwords, schedules, sops
+from skep.specs.compose import compose_key, plain_passwords, sandbox_key, schedules, sops
 from skep.specs.compose.compose_behaviour import report_left_out
 from skep.specs.compose.env_files import (
     differences,
@@ -18,6 +18,8 @@ from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.overrides import Overridden
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
+from skep.specs.compose.sandbox_values import SandboxValues
+from skep.specs.compose.sandboxes import SandboxRules
 from skep.specs.compose.schema import STACK_FILE
 from skep.specs.compose.service_files import ServiceFiles
 from skep.specs.compose.shapes import EXTENSION, Context, Section
@@ -59,15 +61,22 @@ class Loader:
         self.dotenv_files: set[str] = set()
         """The paths at which variables were sought for the stack and its includes."""
         self.overridden = Overridden()
+        self.sandbox: SandboxRules | None = None
+        """Set by `load` if the stack is a sandbox."""
 
     def load(self, names: Sequence[str], env_files: Sequence[str], stack: str | None) -> Section:
         """The merged project. Services outside of the active profiles are moved to its section `disabled`."""
         here = self._host.directory
         paths = [name if name == STDIN else posixpath.normpath(absolute(here, name)) for name in names]
         directory = posixpath.dirname(paths[0]) or here
-        self._select_rules(paths[0])
         sources = [Section(Place(), path=absolute(here, name)) for name in env_files]
-        variables = self._variables(self._host.environment, directory, sources)
+        declared = sandbox_key.declaration_in(paths[0], self._host.stack_folder, self._files, self._report)
+        self._select_rules(declared.file if declared else paths[0])
+        if declared:
+            stack = stack or posixpath.basename(directory)
+            variables = self._sandbox_variables(declared, stack, directory, sources)
+        else:
+            variables = self._variables(self._host.environment, directory, sources)
         if not self._profiles:
             self._profiles = {
                 profile.strip() for profile in variables.values.get("COMPOSE_PROFILES", "").split(",")
@@ -77,8 +86,10 @@ class Loader:
             stack = stack or self._project_name(paths, variables)
             if stack:
                 variables.values = {**variables.values, PROJECT_NAME: stack}
-        merger = ComposeMerger(self._report) if self._report.as_compose else DockerMerger(self._report)
-        project = self._project([Section(Place(), path=path) for path in paths], _Scope(directory, variables), merger)
+        merger = (ComposeMerger if self._report.as_compose or declared else DockerMerger)(self._report)
+        scope = _Scope(directory, variables)
+        base = [self._original(declared, scope)] if declared else []
+        project = self._project([Section(Place(), path=path) for path in paths], scope, merger, base)
         if self._report.as_compose and stack and variables.project is None:
             project["name"] = stack
         if not self._is_complete:
@@ -87,6 +98,22 @@ class Loader:
             self._report.differs(next(iter(used.values())), f".env sets {', '.join(used)}", "does not read .env")
         self._apply_profiles(project)
         return project
+
+    def _sandbox_variables(
+        self, declared: sandbox_key.Declaration, stack: str, directory: str, sources: list[Section]
+    ) -> Variables:
+        """The sandbox's own variables, over those of its original that it may have. This starts their guard."""
+        original = posixpath.dirname(declared.file)
+        values = self._files.sandbox = SandboxValues(directory, original, declared.inherited)
+        self.sandbox = SandboxRules(declared, values, self._report)
+        values.own = self._variables({PROJECT_NAME: stack}, directory, sources).values
+        self._report.check()  # otherwise the values of a faulty line would count as missing
+        environment = {**values.own, **self._host.environment, PROJECT_NAME: stack}
+        return replace(self._variables(environment, original, []), implicit=frozenset())
+
+    def _original(self, declared: sandbox_key.Declaration, scope: _Scope) -> Section:
+        """The file of a sandbox's original, whose paths begin in its own folder."""
+        return self._resolved(declared.file, declared.place, replace(scope, directory=posixpath.dirname(declared.file)))
 
     def _select_rules(self, path: str) -> None:
         """Switch to Compose's rules if the stack's first file asks for them."""
@@ -151,9 +178,11 @@ class Loader:
                 self._report.unlike_compose(line, "a comment or an escape in this line is read differently by Compose")
         return [name for name, value, _ in entries if value is not None and name not in environment]
 
-    def _project(self, sources: list[Section], scope: _Scope, merger: ComposeMerger) -> Section:
-        """Load the files of one project, and merge them in order."""
-        documents = [self._resolved(source["path"], source.place, scope) for source in sources]
+    def _project(
+        self, sources: list[Section], scope: _Scope, merger: ComposeMerger, base: Sequence[Section] = ()
+    ) -> Section:
+        """Load the files of one project, and merge them in order, over the documents of `base`."""
+        documents = [*base, *(self._resolved(source["path"], source.place, scope) for source in sources)]
         project = reduce(merger.project, documents) if documents else Section(Place())
         if self._report.as_compose:  # Docker reads a service's files before it merges, and Compose afterwards.
             self._read_service_files(project, scope)
@@ -217,8 +246,9 @@ class Loader:
         variables = self._variables(parent.variables.values, directory, entry.get("env_file", []))
         scope = _Scope(directory, variables, parent.parents, new_env_files=parent.new_env_files)
         included = self._project(entry["path"], scope, ComposeMerger(self._report))
-        if "backup" in (settings := included.section(EXTENSION)):
-            self._report.error(settings.at("backup"), "covers the whole stack; move it out of the included file")
+        settings = included.section(EXTENSION)
+        for key in settings.keys() & {"backup", *sandbox_key.KEYS, "password"}:
+            self._report.error(settings.at(key), "covers the whole stack; move it out of the included file")
         for kind in ("services", *OBJECT_KINDS):
             ours = document.setdefault(kind, Section(document.place))
             for name, definition in included.section(kind).items():

@@ -3,16 +3,28 @@
 import base64
 import copy
 import hashlib
+import posixpath
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from skep.model.closing import closed
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.remarks import Severity
+from skep.model.sandboxes import Sandbox
 from skep.model.stack import StackContents, StackData, StackService
-from skep.specs.compose import backups, builds, compose_behaviour, compose_key, objects, production, schedules
+from skep.specs.compose import (
+    backups,
+    builds,
+    compose_behaviour,
+    compose_key,
+    objects,
+    production,
+    sandboxes,
+    schedules,
+)
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.dependencies import dependencies
@@ -154,14 +166,32 @@ def read_stack(
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)
     loader = Loader(host, sources, report, profiles)
-    project = loader.load(files, env_files, name)
+    try:
+        return _stack(loader.load(files, env_files, name), name, host, loader, sources, report)
+    finally:  # the other errors may only follow from a withheld value
+        if loader.sandbox:
+            loader.sandbox.values.require_decided(loader.sandbox.declaration.place)
+
+
+def _stack(project: Section, name: str | None, host: Host, loader: Loader, sources: Files, report: Report) -> Stack:
+    """Build the stack of the project that the loader has merged."""
+    sandbox = loader.sandbox
+    folder = host.stack_folder
+    if sandbox and folder:
+        sandbox.apply(project)
+        name = name or sandbox.values.folder
+        folder = replace(folder, directory=sandbox.values.original)  # so a `./path` has the original's key
+    else:
+        sandboxes.refuse_sandbox_keys(project, report)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
     hidden_paths = warn_of_hidden_entries(loader.overridden, loader.env_files, namespace, host)
     if report.has_compose_key:  # before a build hides the name of a database's image
         leave_out_ports(namespace)
-    built = builds.take_builds(namespace, host)
-    implied_volumes = replace_paths(namespace, host.stack_folder, sources) if host.stack_folder else ()
+    # The folder names the builds, since a deploy by hand may give the stack another name. A preview has its own.
+    owner = posixpath.basename(folder.directory) if folder and not sandbox else namespace.stack
+    built = builds.take_builds(namespace, host, owner)
+    implied_volumes = replace_paths(namespace, folder, sources) if folder else ()
     backups.complete_schedules(namespace)
     if report.has_compose_key:
         compose_key.adapt_to_swarm(project, report)
@@ -170,12 +200,19 @@ def read_stack(
     contents = with_release_defaults(_contents(namespace, sources, built), project, built, report)
     built = [replace(build, secrets=builds.secrets_of(build, namespace, contents.secrets)) for build in built]
     report.check()
-    if report.has_compose_key:
+    sample_warnings: tuple[Fault, ...] = ()
+    if sandbox:
+        sandbox.warn_of_needless_names(project)
+        mark = Sandbox(sandbox.declaration.of, sandbox.values.folder)
+        contents = closed(contents, namespace.stack, mark, sandboxes.with_way_out(project))
+    elif report.has_compose_key:
         production.warn_about_unsaved_data(contents, project, report)
-    sample_warnings = warn_of_sample_values(project, report) if report.is_installed else ()
+    if report.is_installed and not sandbox:
+        sample_warnings = warn_of_sample_values(project, report)
+        contents = with_samples(contents, project, report)
     return Stack(
         namespace.stack,
-        with_samples(contents, project, report) if report.is_installed else contents,
+        contents,
         report.warnings(),
         project,
         frozenset(report.swarm_only),

@@ -49,6 +49,11 @@ def add_release_jobs(project: Section, builds: Sequence[ServiceBuild], report: R
                 _let_wait(services[name], job, services.at(job))
 
 
+def release_job_names(project: Section) -> list[str]:
+    """The services that `add_release_jobs` has added."""
+    return [_job_name(name) for name, one in project.section("services").items() if KEY in one.section(EXTENSION)]
+
+
 def _job_name(service: str) -> str:
     return f"{service}-{KEY}"
 
@@ -76,7 +81,7 @@ def _job(service: Section, place: Place) -> Section:
         command = command[1:]
     job.put("command", command, place)
     job.put("healthcheck", Section(place, disable=True), place)
-    job.put(EXTENSION, _only(service[EXTENSION], ("unsaved",), place), place)
+    job.put(EXTENSION, _only(service[EXTENSION], ("unsaved", "outside"), place), place)
     job.put("deploy", _only(service.section("deploy"), ("endpoint_mode", "placement"), place), place)
     job["deploy"].put("restart_policy", Section(place, condition="none"), place)
     if "networks" in service:

@@ -2,8 +2,9 @@
 
 from dataclasses import replace
 
+from skep.model.container_variables import variables_of
 from skep.model.cron_labels import ENABLE, FALSE, PREFIX, TRUE
-from skep.model.json import JsonObject, list_at, object_at
+from skep.model.json import JsonObject, object_at
 from skep.model.stack import ServiceOptions
 from skep.model.timetable import needs_zone, schedule_fault
 from skep.model.zones import is_utc, known_zone, zone_fault
@@ -126,8 +127,7 @@ def warn_of_zone(options: ServiceOptions, service: Section, body: JsonObject, re
     """
     if not options.schedule or options.timezone or schedule_fault(options.schedule):
         return
-    entries = list_at(object_at(body, "TaskTemplate", "ContainerSpec"), "Env")
-    variables = dict(str(entry).partition("=")[::2] for entry in entries)
+    variables = variables_of(object_at(body, "TaskTemplate", "ContainerSpec"))
     name = variables.get("TZ", "").removeprefix(":")  # the C library allows a colon in front
     if not name or is_utc(name) or not needs_zone(options.schedule):
         return

@@ -94,9 +94,10 @@ class ServiceFiles:
                 self._refuse_ciphertext(entries, written)
             if is_raw or not self.report.as_compose:
                 check_literal_names(text, entries, file, self.report)
+            of_sandbox = self.files.sandbox.overrides(source["path"]) if self.files.sandbox else {}
             for name, value, line in entries:
                 if name not in written or not written.at(name).path:  # without a path, it is from an earlier file
-                    result.put(name, value, line)
+                    result.put(name, of_sandbox.get(name, value), line)
         return result
 
     def _warn_of_differences(self, ours: Iterable[Entry], theirs: Iterable[Entry], written: Section, key: str) -> None:

@@ -67,6 +67,11 @@ class Node:
     span: tuple[int, int] = (0, 0)
 
 
+def child_of(node: Node | None, key: str) -> Node | None:
+    """The value of a key, if the node is a mapping that has it."""
+    return node.value.get(key) if node and isinstance(node.value, dict) else None
+
+
 def scalars_in(node: Node | None) -> list[str]:
     """The texts of a scalar, or of a list's own scalars.
 

@@ -1326,9 +1326,14 @@ export interface RunPlanView {
 
 export type RunState = "starting" | "running" | "succeeded" | "failed" | "cancelled" | "missed" | "skipped";
 
+export type SandboxKind = "rescue" | "staging" | "preview";
+
 export interface SandboxView {
   of: string;
+  kind: SandboxKind;
+  folder: string;
   createdSeconds: number;
+  deployedSeconds: number;
 }
 
 export interface ScaleBody {

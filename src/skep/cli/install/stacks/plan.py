@@ -186,7 +186,7 @@ def _possible_outages(stack: FolderStack, effects: DeployEffects | None, specs: 
 
     `specs` are those of all services in the folder, whose proxy may hold the requests.
     """
-    if effects and effects.is_blocked:
+    if stack.spec.contents.sandbox or (effects and effects.is_blocked):
         return
     covered = effects.started | effects.new_builds if effects else frozenset()
     built = {build.service for build in stack.stack.builds if build.record and build.workload not in covered}

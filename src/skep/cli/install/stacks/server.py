@@ -136,13 +136,13 @@ class StackServer:
     options: StackOptions
 
     def objects(self) -> ServerObjects:
-        """Read all that the server has, except the skipped stacks and the sandboxes."""
+        """Read all that the server has, except the skipped stacks, and the sandboxes that the command does not name."""
         skipped = self.options.skipped
         with self.client.reading_together(*object_paths(self.options)):
             deliveries = self.client.get(_DELIVERIES_PATH, returns=list[responses.DeliveryView])
             views = [view for view in objects(self.client.get(_STATUS_PATH, returns=Status)) if not view["removed"]]
             unmanaged = [] if self.options.named else self.client.get(_UNMANAGED_PATH, returns=list[UnmanagedStackView])
-        views = [view for view in views if not view.get("sandbox")]
+        views = [view for view in views if not view.get("sandbox") or is_among(view, self.options.named)]
         stacks = (view for view in views if view["kind"] == "stack" and view["name"] not in skipped)
         return ServerObjects(
             stacks={view["name"]: _deployed_stack(view) for view in stacks},
@@ -241,6 +241,11 @@ class StackServer:
 
 
 # --- Requests
+
+
+def is_among(view: KeyView, stacks: Collection[str]) -> bool:
+    """Whether the object is one of these stacks, or a service of one."""
+    return (view["name"] if view["kind"] == "stack" else view["stack"]) in stacks
 
 
 def object_paths(options: StackOptions) -> list[str]:

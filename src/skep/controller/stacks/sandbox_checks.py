@@ -1,0 +1,84 @@
+"""Checks a sandbox against its Swarm, for admission and for the plan."""
+
+import asyncio
+from collections.abc import Collection, Iterator, Sequence
+
+from skep.controller.repository.stack_history import stack_of
+from skep.controller.stacks.routing import other_specs
+from skep.controller.stacks.survey import StackSurvey
+from skep.controller.volume_pins import Pins
+from skep.model.engine import Node
+from skep.model.errors import Fault, UnavailableError
+from skep.model.remarks import Remark
+from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK, SandboxKind
+from skep.model.stack import NAMESPACE_LABEL
+from skep.planner.backups.records import mounted
+from skep.planner.sandboxes import addresses
+from skep.planner.sandboxes.guards import named_volumes, replacement_faults
+
+
+def sandbox_faults(survey: StackSurvey) -> Iterator[Fault]:
+    """The reasons why the stack may not become a sandbox, stop being one, or have its domains as one."""
+    stack = survey.spec
+    before = survey.before
+    if before and not before.fault:
+        yield from replacement_faults(stack_of(before.spec), stack, is_removed=before.removed)
+    if not stack.contents.sandbox:
+        return
+    namesakes = (live.labels for live in survey.services.values() if live.labels.get(NAMESPACE_LABEL) == stack.name)
+    if before is None and any(labels.get(SANDBOX_LABEL) != stack.name for labels in namesakes):
+        yield Fault(f"a stack {stack.name} runs without skep. Choose another name", lasting=True)
+    routed = [service for service in stack.contents.services if service.options.domains]
+    yield from addresses.shared_name_faults(routed, other_specs(survey))
+    if not survey.unreachable:
+        yield from addresses.network_faults(routed, survey.inventory.objects.get(("network", SANDBOXES_NETWORK)))
+
+
+def sandbox_remarks(survey: StackSurvey) -> Iterator[Remark]:
+    """The plan's warnings about a sandbox that names its original's domains."""
+    if sandbox := survey.spec.contents.sandbox:
+        for original in (stack for stack in survey.other_stacks if stack.name == sandbox.of):
+            yield from addresses.address_warnings(survey.spec, original)
+
+
+async def preview_faults(survey: StackSurvey, pins: Pins) -> list[Fault]:
+    """Refuse the new volumes of a preview that exist already. Raises UnavailableError if that is unknown."""
+    stack = survey.spec
+    if stack.sandbox_kind is not SandboxKind.PREVIEW:
+        return []
+    if survey.manager is None:
+        raise UnavailableError(survey.unreachable or "a preview needs a Swarm")
+    exists = survey.earlier_contents().sandbox == stack.contents.sandbox
+    used = {volume for spec in survey.deployed() for volume in mounted(spec)} if exists else set()
+    if not (new := set(named_volumes(stack)) - used):
+        return []
+    nodes = await survey.manager.nodes()
+    taken = await taken_volumes(pins, survey.cluster.name, nodes, new, owner=stack.name if exists else "")
+    return [Fault(taken_volume_text(volume, stack.name), lasting=True) for volume in taken]
+
+
+def taken_volume_text(volume: str, sandbox: str) -> str:
+    """Say why a sandbox cannot have this volume."""
+    return f"volume {volume} exists or is in use. Choose another name than {sandbox}"
+
+
+async def taken_volumes(
+    pins: Pins, cluster: str, nodes: Sequence[Node], volumes: Collection[str], *, owner: str = ""
+) -> list[str]:
+    """Those of the volumes that exist, are pinned or are declared, unless they have the label of the sandbox `owner`.
+
+    A sandbox's removal deletes its volumes. Raises UnavailableError if a node does not list its own.
+    """
+    asked = [node for node in nodes if node.state != "down"]
+    listings = await asyncio.gather(*(pins.volumes_of(cluster, node) for node in asked))
+    found = [volume for listing in listings if isinstance(listing, dict) for volume in listing.values()]
+    own = {volume.name for volume in found if owner and volume.labels.get(SANDBOX_LABEL) == owner}
+    foreign = {volume.name for volume in found if not owner or volume.labels.get(SANDBOX_LABEL) != owner}
+    declared = {volume for spec in await pins.declared(cluster) for volume in mounted(spec)}
+    pinned = (await pins.stored(cluster)).keys() - own
+    if taken := sorted((foreign | declared | pinned).intersection(volumes)):
+        return taken
+    for node, error in zip(asked, listings, strict=True):
+        if error and isinstance(error, str):
+            raise UnavailableError(f"cannot look for volume {min(volumes)} on node {node.name}: {error}")
+    return []
