@@ -49,7 +49,7 @@ from skep.planner.backups.freezes import stop_refusal
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.backups.plans import repository_for, waived, why_closed
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sandboxes.fills import fill_losses, fill_remarks
+from skep.planner.sandboxes.fills import fill_losses, fill_remarks, without_builds
 from skep.planner.sets import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
 from skep.planner.sets.frequent import why_without_files
 from skep.planner.sets.observation import StackObservation
@@ -442,7 +442,9 @@ class StackTransferPlanner:
         stack = observed.stack
         is_rebuild = bool(request.fill)
         if not is_rebuild:
-            warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(observed, backup)]
+            is_copy = bool(request.source_stack and sandbox_of(await self.document(stack.name)))
+            compared = without_builds(backup) if is_copy else backup
+            warnings = [*warnings, *plans.unmatched(stack, backup), *plans.image_notes(observed, compared)]
             if not observed.revision and self.jobs.pause.is_on and not request.source_stack:
                 # A user restores by hand during a rebuild, before any service exists. The rebuild will start the
                 # images that the set has recorded, so the dumps must be loaded with these too.

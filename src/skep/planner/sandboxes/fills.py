@@ -1,7 +1,11 @@
 """Words the plan of a restore that fills a sandbox with another stack's data."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
+from skep.model.backup_sets import BackupSet
+from skep.model.builds import is_build
+from skep.model.databases import Database
 from skep.model.remarks import Remark
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.backups.members import CoveredStack
@@ -10,6 +14,13 @@ from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import has_way_out
 from skep.planner.sets.observation import StackObservation
 from skep.planner.volumes.database_logins import ACCOUNTS
+
+_USERS_PASSWORDS = ("MARIADB_PASSWORD", "MYSQL_PASSWORD")
+
+
+def without_builds(backup: BackupSet) -> BackupSet:
+    """The backup with only the images that a sandbox can have too. Its builds always differ from the original's."""
+    return replace(backup, images={name: image for name, image in backup.images.items() if not is_build(image)})
 
 
 def fill_losses(observed: StackObservation, source: str) -> Iterator[str]:
@@ -34,11 +45,16 @@ def fill_remarks(stack: CoveredStack, source: CoveredStack) -> Iterator[Remark]:
     yield Remark(f"data that the application has encrypted needs the key of {source.name}, which `inherit` can name")
 
 
+def restored_passwords(database: Database) -> Sequence[str]:
+    """The variables of a database whose passwords come back with its data. A recipe keeps the superuser's."""
+    return _USERS_PASSWORDS if database else [variable for account in ACCOUNTS for variable in account.password]
+
+
 def _other_passwords(stack: CoveredStack, source: CoveredStack) -> Iterator[str]:
-    """The variables that give a database another password than the source's has."""
-    variables = [variable for account in ACCOUNTS for variable in account.password]
-    for name in stack.services.keys() & source.services.keys():
-        own = dict(stack.services[name].env)
-        theirs = dict(source.services[name].env)
-        if stack.services[name].mounts:
+    """The variables that give a database another password than the source's data has."""
+    for name, spec in stack.services.items():
+        if spec.mounts and name in source.services:
+            own = dict(spec.env)
+            theirs = dict(source.services[name].env)
+            variables = restored_passwords(origin_of(spec).options.database)
             yield from (variable for variable in variables if own.get(variable) != theirs.get(variable))

@@ -40,7 +40,8 @@ def set_faults(
     services = services_of(stack, cluster.specs)
     if policy is None:
         paths = (f"services.{service.name}.x-skep" for service in contents.services if service.options.has_jobs)
-        yield from (Fault(_NEEDS_POLICY, path) for path in paths)
+        if not contents.sandbox:  # its commands serve the restore of its original's backups
+            yield from (Fault(_NEEDS_POLICY, path) for path in paths)
         return
     if policy.to not in repositories and not policy.implied:  # it must not refuse a rollback, and a deploy replaces it
         yield repository_fault(policy.to, repositories, f"{_PATH}.to")
@@ -134,7 +135,7 @@ class PolicyEffects:
     stops: the services that each backup stops.
     unchecked: the services with commands whose file has no health check.
     file_notes: the risks of the volumes that are read while in use, and the dumps that would save a stop.
-    databases: the services with `x-skep.database`.
+    databases: the services whose new images get a drill. Those have `x-skep.database`, and are in no sandbox.
     freezes: the services that a backup freezes if they write meanwhile.
     lacks_freeze: the policy asks for a freeze, and the cluster cannot do that. `data` has those members as stopped.
     is_guarded: data outside the volumes would not go unnoticed.
@@ -175,7 +176,8 @@ def policy_effects(
     commanded = (spec for spec in services_of(stack, specs).values() if origin_of(spec).options.commands)
     waited_for = (spec for spec in commanded if not origin_of(spec).options.database)  # a recipe has its own check
     unchecked = tuple(spec.name for spec in waited_for if not (spec.health_check and spec.health_check.test))
-    databases = tuple(spec.name for spec in services_of(stack, specs).values() if origin_of(spec).options.database)
+    drilled = () if contents.sandbox else services_of(stack, specs).values()
+    databases = tuple(spec.name for spec in drilled if origin_of(spec).options.database)
     notes = tuple(file_notes(data.members, specs))
     has_builds = any(is_build(spec.image) for spec in services_of(stack, specs).values())
     is_guarded = all(origin_of(spec).options.unsaved != "ignore" for spec in services_of(stack, specs).values())
