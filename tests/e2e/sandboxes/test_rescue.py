@@ -10,16 +10,14 @@ import pytest
 
 from tests.e2e.guides import LOAD, commands
 from tests.e2e.laptop import Laptop
+from tests.e2e.sandboxes.outside import inventory, reaches, sql, surroundings
 from tests.e2e.sets.test_databases import set_id
 from tests.e2e.site.django_project import STACK, django_project
 from tests.e2e.site.installation import DOMAIN
-from tests.e2e.site.internet import S3_URL
 from tests.e2e.site.test_newest_data import visiting
 from tests.e2e.waiting import eventually, phase
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
-
-CONNECTS = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 3)"
 
 
 def paste(laptop: Laptop, block: str) -> str:
@@ -30,25 +28,6 @@ def paste(laptop: Laptop, block: str) -> str:
     print(f"The block took {time.monotonic() - began_s:.1f} s")
     assert done.returncode == 0, done
     return done.stdout
-
-
-def sql(laptop: Laptop, stack: str, statement: str) -> str:
-    return laptop.call("skep", "exec", stack, "db", "--", "psql", "-U", "album", "-qAtc", statement).stdout.strip()
-
-
-def reaches(laptop: Laptop, stack: str, address: str, port: int) -> bool:
-    done = laptop.call("skep", "exec", stack, "web", "--", "python3", "-c", CONNECTS, address, str(port))
-    assert done.returncode == 0 or "create_connection" in done.stderr, done
-    return done.returncode == 0
-
-
-def inventory(laptop: Laptop) -> set[str]:
-    """The Swarm's objects and each host's volumes, without those of skep's passing jobs."""
-    manager = laptop.hosts[0]
-    kinds = ("service", "network", "config", "secret")
-    names = {f"{kind} {name}" for kind in kinds for name in manager.docker(kind, "ls", "--format={{.Name}}").split()}
-    names |= {f"{host.name} {name}" for host in laptop.hosts for name in host.docker("volume", "ls", "-q").split()}
-    return {name for name in names if " skep-" not in name}
 
 
 @pytest.mark.timeout(1800)
@@ -93,10 +72,7 @@ def test_ten_deleted_rows_return_while_the_site_runs_on(laptop: Laptop) -> None:
                 os.killpg(forward.pid, signal.SIGINT)
 
         with phase("rescue: it is closed"):
-            lookup = "import socket; print(socket.gethostbyname('db'))"
-            database = laptop.call("skep", "exec", STACK, "web", "--", "python3", "-c", lookup).stdout.strip()
-            s3_host, s3_port = S3_URL.removeprefix("http://").split(":")
-            targets = [(database, 5432), (s3_host, int(s3_port)), *((host.address, 443) for host in laptop.hosts[:1])]
+            targets = surroundings(laptop, STACK)
             assert [reaches(laptop, STACK, *target) for target in targets] == [True] * len(targets)
             assert [reaches(laptop, "whole", *target) for target in targets] == [False] * len(targets)
             assert reaches(laptop, "whole", f"{STACK}_db", 5432)

@@ -17,6 +17,14 @@ from tests.engines.git import commit, git
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
 STAGING = f"staging.{DOMAIN}"
+SECOND_STACK = (
+    "mkdir ../prod/stacks/staging",
+    "ln -s ../shop/compose.yaml ../prod/stacks/staging/",
+    "skep env set shop DOMAIN=shop.example.org",
+    "skep env set staging DOMAIN=staging.shop.example.org",
+    "skep deploy staging",
+)
+"""Staging as an ordinary stack, as the guide of 0.8.0 sets it up."""
 PASSWORD = f"""{SECRET_PREFIX}it's "$HOME" #1 \\n"""
 
 
@@ -36,7 +44,7 @@ class Team:
 
     def type(self, line: str, text: str = "") -> str:
         """Run a line of the guide, which must succeed. Without a terminal, --yes answers the question."""
-        assert line in documented("A day's work") + documented("Staging")
+        assert line in (*documented("A day's work"), *SECOND_STACK)
         confirmed = f"{line} --yes" if line.startswith("skep deploy") else line
         return self.shell(confirmed.replace("example.org", "example.test"), text, SKEP_FOLDER="../prod")
 
@@ -82,7 +90,7 @@ def try_on_staging(team: Team) -> None:
     production = team.site.containers()
     team.site.point(STAGING)
     team.commit_release("2")
-    for line in documented("Staging"):
+    for line in SECOND_STACK:
         team.type(line)
     team.sees(STAGING, "2 info")
     team.sees(DOMAIN, "1 info")
