@@ -6,10 +6,12 @@ import pytest
 import yaml
 
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
+from skep.installation.proxy_update import reaches_sandboxes
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.json import list_at
 from skep.model.proxy_settings import TRANSPORTS
+from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.planner.doctor.proxy_lines import missing_lines
 from tests.cli.shell import Result, run_skep
 from tests.installation.folders import make_folder, use_home
@@ -40,6 +42,8 @@ def check_is_current(secrets: Secrets) -> list[object]:
     body = stack.spec.contents.services[0].body
     lines = missing_lines(body)
     assert (lines.restarts, lines.labels) == (False, {})
+    assert reaches_sandboxes(body)
+    assert [one["Name"] for one in stack.spec.contents.networks if one.get("Internal")] == [SANDBOXES_NETWORK]
     assert yaml.safe_load(stack.stack.contents.configs[0].content or b"") == yaml.safe_load(TRANSPORTS)
     assert "has all lines" in update(Path(PROXY_FILE).read_bytes()).out
     return list(list_at(body, "TaskTemplate", "ContainerSpec", "Args"))
@@ -51,13 +55,14 @@ def test_a_new_file_lacks_nothing(secrets: Secrets) -> None:
 
 
 @pytest.mark.parametrize("release", OLD)
-def test_an_old_file_keeps_each_line_and_the_change_is_shown(secrets: Secrets, release: str) -> None:
+def test_an_old_file_keeps_its_lines_and_the_change_is_shown(secrets: Secrets, release: str) -> None:
     text = OLD[release].replace("    command:\n", "    command:\n      # mine\n      - --log.level=INFO  # for now\n")
     done = update(text)
     after = Path(PROXY_FILE).read_text().splitlines()
     added = [line[1:] for line in done.out.splitlines() if line.startswith("+")]
-    assert (done.code, [line for line in done.out.splitlines() if line.startswith("-")]) == (0, [])
-    assert sorted(after) == sorted([*text.splitlines(), *added])
+    removed = [line[1:] for line in done.out.splitlines() if line.startswith("-")]
+    assert (done.code, removed) == (0, ["    networks: [proxy]"])
+    assert sorted([*after, *removed]) == sorted([*text.splitlines(), *added])
     assert "restarts the proxies" in done.out
     check_is_current(secrets)
 
@@ -77,6 +82,11 @@ def test_labels_may_be_a_list_and_a_changed_setting_stays(secrets: Secrets) -> N
     assert update(yaml.safe_dump(stack, indent=4)).code == 0
     flags = check_is_current(secrets)
     assert ([flag for flag in flags if "idleConn" in str(flag)], "2s" in flags) == ([own], False)
+
+
+def test_networks_may_be_a_mapping(secrets: Secrets) -> None:
+    assert update(PROXY_0_8.replace("networks: [proxy]", "networks:\n      proxy:")).code == 0
+    check_is_current(secrets)
 
 
 def test_a_single_file_of_certificates_moves_into_the_folder(secrets: Secrets) -> None:

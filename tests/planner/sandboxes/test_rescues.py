@@ -12,7 +12,7 @@ from skep.model.json import list_at, object_at, value_at
 from skep.model.sandboxes import SANDBOX_LABEL, Sandbox
 from skep.model.spec import StackSpec
 from skep.planner.backups.members import CoveredStack, members_of, services_of
-from skep.planner.sandboxes.guards import own_volumes
+from skep.planner.sandboxes.guards import named_volumes
 from skep.planner.sandboxes.rescues import Rescue
 from skep.planner.stacks.objects import references
 from skep.specs.canonical import to_json
@@ -104,7 +104,7 @@ def test_it_can_write_no_data_of_the_original() -> None:
         "/tmp": None,
     }
     assert "nfs" not in str(by_target)
-    assert own_volumes(rescue_of("web").spec("offsite")) == ["rescue_old-uploads", "rescue_share"]
+    assert named_volumes(rescue_of("web").spec("offsite")) == ["rescue_old-uploads", "rescue_share"]
 
 
 def test_its_plan_names_what_it_lacks() -> None:
@@ -153,7 +153,7 @@ def test_two_volumes_never_share_a_copy() -> None:
 
 def test_a_volume_whose_name_is_a_template_gets_a_name_that_its_removal_finds() -> None:
     stack = rescue_of("web", text=SHOP.replace("old-uploads", '"up-{{.Task.Slot}}"')).spec("offsite")
-    assert own_volumes(stack) == ["rescue_share", "rescue_up-1"]
+    assert named_volumes(stack) == ["rescue_share", "rescue_up-1"]
 
 
 def test_its_services_have_its_label() -> None:

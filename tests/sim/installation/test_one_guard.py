@@ -90,6 +90,9 @@ OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
 OF_REMOVALS = {RiskKind.RESCUE_DELETED}
 """No deploy has these. `tests/sim/sandboxes/test_rescues.py` has them."""
 
+OF_SANDBOXES = {RiskKind.SANDBOX_OPENED}
+"""`tests/sim/sandboxes/test_staging.py` has these."""
+
 IN_CI = {*zip(LOSSES, cycle(ROADS), cycle(KINDS), strict=False)}
 
 
@@ -153,6 +156,7 @@ def test_the_table_has_each_blocking_risk() -> None:
         *ELSEWHERE,
         *OF_FILLS,
         *OF_REMOVALS,
+        *OF_SANDBOXES,
     }
 
 
