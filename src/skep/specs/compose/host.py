@@ -108,7 +108,12 @@ class Files:
         return frozenset(self.name(path) for path, _, _ in self._contents)
 
     def is_encrypted_env(self, path: str) -> bool:
-        """Whether a secret stands in for this `.env`. Its content is then read exactly as the plain file's would be."""
+        """Whether a secret stands in for this `.env`. Its content is then read exactly as the plain file's would be.
+
+        The `.env` of a sandbox's original also counts if the sandbox's own is encrypted, since it gets those values.
+        """
+        if self.sandbox and path == self.sandbox.original_env and self.is_encrypted_env(self.sandbox.own_env):
+            return True
         return self._host.env_secret(path) is not None
 
     def _relative(self, path: str) -> str:

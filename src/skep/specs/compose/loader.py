@@ -104,8 +104,9 @@ class Loader:
     ) -> Variables:
         """The sandbox's own variables, over those of its original that it may have. This starts their guard."""
         original = posixpath.dirname(declared.file)
-        values = self._files.sandbox = SandboxValues(directory, original, declared.inherited)
-        self.sandbox = SandboxRules(declared, values, self._report)
+        values = SandboxValues(directory, original, declared.inherited)
+        self._files.sandbox = values
+        self.sandbox = SandboxRules(declared, values, self._host.directory, self._report)
         values.own = self._variables({PROJECT_NAME: stack}, directory, sources).values
         self._report.check()  # otherwise the values of a faulty line would count as missing
         environment = {**values.own, **self._host.environment, PROJECT_NAME: stack}

@@ -35,10 +35,11 @@ class Declaration:
 
 def is_sandbox_file(content: str) -> bool:
     """Whether a stack file has the key. One with a syntax error counts if it seems to, so that it stops no install."""
-    if KEY not in content or not _WRITTEN.search(content):
+    if KEY not in content:
         return False
-    root = _root(content)
-    return root is None or child_of(child_of(root, EXTENSION), KEY) is not None
+    if (root := _root(content)) is None:
+        return _WRITTEN.search(content) is not None
+    return child_of(child_of(root, EXTENSION), KEY) is not None
 
 
 def _root(content: str) -> Node | None:
@@ -53,6 +54,8 @@ def declaration_in(path: str, folder: StackFolder | None, files: Files, report: 
     if (node := child_of(settings, KEY)) is None:
         return None
     place = Place(files.name(path), node.line, f"{EXTENSION}.{KEY}")
+    parse(content, place.file, report)
+    report.check()  # otherwise a repeated `inherit` would only show as missing values
     if folder is None:
         report.abort(place, f"applies only to a stack in the folder {STACKS}/ of an installation")
     of = node.value if isinstance(node.value, str) else ""

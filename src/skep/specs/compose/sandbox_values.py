@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import ENV_FILE, SUFFIX
-from skep.specs.compose.env_edits import EnvText, LiteralText, decode_variables
+from skep.specs.compose.env_edits import EnvText, decode_variables, secret_text
 from skep.specs.compose.env_files import variable_mark
 from skep.specs.compose.report import Place
 from skep.specs.compose.variables import PROJECT_NAME
@@ -53,6 +53,14 @@ class SandboxValues:
     def folder(self) -> str:
         return posixpath.basename(self.directory)
 
+    @property
+    def own_env(self) -> str:
+        return f"{self.directory}/{ENV_FILE}"
+
+    @property
+    def original_env(self) -> str:
+        return f"{self.original}/{ENV_FILE}"
+
     def is_own(self, path: str) -> bool:
         """Whether a file lies in the sandbox's folder."""
         return path.startswith(f"{self.directory}/")
@@ -63,12 +71,13 @@ class SandboxValues:
 
     def dotenv(self, path: str, content: bytes, file: str, *, is_encrypted: bool) -> bytes:
         """The content of a `.env`. The original's also gets the variables that only the sandbox has."""
-        is_original = path == f"{self.original}/{ENV_FILE}"
+        is_original = path == self.original_env
         if self.is_own(path) or not (is_encrypted or is_original):
             return content
         text = EnvText(decode_variables(content, file), file)
-        added = self.own.keys() - {PROJECT_NAME} if is_original else ()
-        return self._replaced(text, added, is_encrypted=is_encrypted)
+        names = {*text.names(), *(self.own.keys() - {PROJECT_NAME} if is_original else ())}
+        values = {name: value for name, value in self.own.items() if name in names}
+        return self._replaced(text, values, is_encrypted=is_encrypted)
 
     def secret(self, path: str, file: str, decrypt: Callable[[str], bytes | None], *, is_env: bool) -> bytes | None:
         """The content for a path that may be a secret. One that `is_env` counts as its variables."""
@@ -80,22 +89,27 @@ class SandboxValues:
         with suppress(FileNotFoundError):
             return decrypt(f"{folder}/{own_secret(self.folder, name)}{SUFFIX}")
         if is_env:
-            text = LiteralText(decode_variables(content, file), file)
-            return self._replaced(text, (), is_encrypted=name not in self.inherited)
+            return self._env_file(content, file, is_inherited=name in self.inherited)
         if name in self.inherited:
             return content
         self._withheld_secrets.add(name)
         return b""
 
-    def _replaced(self, text: EnvText, added: Collection[str], *, is_encrypted: bool) -> bytes:
-        """The variables of a file, with the sandbox's values. Comments go, since they may have an old password."""
+    def _env_file(self, content: bytes, file: str, *, is_inherited: bool) -> bytes:
+        """A secret as an env_file. Its format cannot hold every value, so the sandbox's own come from `overrides`."""
+        if (text := secret_text(content, is_dotenv=False)) is None:  # a stray password must not pass for a name
+            raise InvalidError([Fault("expected NAME=VALUE in each line of a secret that is an env_file", file=file)])
+        blanks = {name: "" for name in text.names() if name in self.own}
+        return self._replaced(text, blanks, is_encrypted=not is_inherited)
+
+    def _replaced(self, text: EnvText, values: Mapping[str, str], *, is_encrypted: bool) -> bytes:
+        """The variables of a file, with these own values. Comments go, since they may have an old password."""
         names = set(text.names())
         self.seen |= names
         withheld = names.difference(self.own, self.inherited) if is_encrypted else set()
         self._withheld_variables |= withheld
         marks = {f"{variable_mark(name)}\n" for name in names}
         text.lines = [line for line in text.lines if line.is_assignment or line.text in marks or not is_encrypted]
-        values = {name: value for name, value in self.own.items() if name in names or name in added}
         return text.changed({**values, **dict.fromkeys(withheld)}).encode(errors="surrogateescape")
 
     def require_decided(self, place: Place) -> None:

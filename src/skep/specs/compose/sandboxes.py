@@ -8,10 +8,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from skep.model import cron_labels
 from skep.model.passwords import PASSWORD_VARIABLE
 from skep.model.tool_labels import is_for_tool
 from skep.specs.compose import domains, sandbox_key, scalars, urls
 from skep.specs.compose.bodies import is_external
+from skep.specs.compose.host import absolute
 from skep.specs.compose.merge import OBJECT_KINDS
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.report import Place, Report
@@ -47,10 +49,11 @@ def with_way_out(project: Section) -> set[str]:
 
 @dataclass(frozen=True, slots=True)
 class SandboxRules:
-    """The rules for the sandbox with this `declaration`."""
+    """The rules for the sandbox with this `declaration`. The names of files begin in the working `directory`."""
 
     declaration: Declaration
     values: SandboxValues
+    directory: str
     report: Report
 
     @property
@@ -59,7 +62,7 @@ class SandboxRules:
 
     def _is_own(self, place: Place) -> bool:
         """Whether the sandbox's own folder has the value."""
-        return place.file.startswith(self._file.rpartition("/")[0] + "/")
+        return self.values.is_own(absolute(self.directory, place.file))
 
     def apply(self, project: Section) -> None:
         """Change the project in place."""
@@ -92,11 +95,18 @@ class SandboxRules:
         for mount in written.get("volumes", ()):
             self._check_mount(name, mount)
         service = written.without("ports")
-        service["labels"] = _inert(written.section("labels"))
+        service["labels"] = self._inert(written.section("labels"))
         service["deploy"] = written.section("deploy").without()
-        service["deploy"]["labels"] = _inert(written.section("deploy", "labels"))
+        service["deploy"]["labels"] = self._inert(written.section("deploy", "labels"))
         service[EXTENSION] = self._settings(name, written.section(EXTENSION), settings)
         return service
+
+    def _inert(self, labels: Section) -> Section:
+        """The labels without those for tools. Those of a schedule stay for now: they show that the service is a job."""
+        dropped = [label for label in labels if is_for_tool(label) and not label.startswith(cron_labels.PREFIX)]
+        for label in (label for label in dropped if self._is_own(labels.at(label))):
+            self.report.warn(labels.at(label), "ignored: a sandbox has no labels for proxies and other tools")
+        return labels.without(*dropped)
 
     def _check_mount(self, service: str, mount: Section) -> None:
         """Refuse a path on the hosts, unless it is read-only and the sandbox's own file asks for it."""
@@ -106,11 +116,14 @@ class SandboxRules:
         may_read = mount.get("read_only") and not source.endswith(".sock")
         if may_read and (self._is_own(mount.place) or source in _TIME_ZONE_FILES):
             return
-        target = mount.get("target", "")
-        volume = f'volumes: ["./{target.rpartition("/")[2] or "data"}-of-sandbox:{target}"]'
-        override = "volumes: !override [ITS OTHER MOUNTS]" if source.endswith(".sock") else volume
-        otherwise = ". To read the host's files, repeat this mount there" if may_read else ""
-        self._refuse(mount.place, "a sandbox would share this path on the hosts", service, override, otherwise)
+        why = "a sandbox would share this path on the hosts"
+        if source.endswith(".sock"):
+            self._refuse(mount.place, why, service, "volumes: !override [ITS OTHER MOUNTS]")
+            return
+        key = _volume_key(mount.at("source").template or source)
+        more = f", and write `volumes: {{{key}: {{}}}}` at the top level"
+        otherwise = ". To read the host's files, repeat this mount there instead" if may_read else ""
+        self._refuse(mount.place, why, service, f'volumes: ["{key}:{mount.get("target", "")}"]', more + otherwise)
 
     def _settings(self, service: str, written: Section, of_file: Section) -> Section:
         """The service's `x-skep` without the original's addresses, and with the sandbox's password."""
@@ -158,5 +171,6 @@ def _used(kind: str, services: Section) -> Iterator[str]:
     return (entry.get("source", "") for service in services.values() for entry in service.get(kind, ()))
 
 
-def _inert(labels: Section) -> Section:
-    return labels.without(*filter(is_for_tool, labels))
+def _volume_key(path: str) -> str:
+    """The key of a volume in place of a path on the hosts. Services that share the path then share the volume."""
+    return "-".join(["host", *re.findall("[a-z0-9]+", path.lower())])
