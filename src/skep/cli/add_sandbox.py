@@ -15,12 +15,12 @@ from skep.installation.secrets import Secrets
 from skep.installation.stack_files import sandbox_names, stack_reader
 from skep.model.domains import has_path, split_domain
 from skep.model.errors import InvalidError
-from skep.model.folder import ENV_SECRET, STACK_FILE_NAMES
+from skep.model.folder import ENV_SECRET, SECRETS, STACK_FILE_NAMES
 from skep.model.passwords import LOGIN_USER, PASSWORD_VARIABLE
 from skep.planner.sandboxes.addresses import host_names
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack
-from skep.specs.compose.sandbox_values import WithheldError
+from skep.specs.compose.sandbox_values import WithheldError, own_secret
 
 _REPLIES = ("inherit", "generate", "type", "empty")
 
@@ -37,10 +37,15 @@ def add_sandbox(
     """Write the sandbox `name` of the stack `of`. Without a terminal, the other values stay to be set."""
     secrets = Secrets.unlock(folder)
     require_new_name(folder, name)
+    if "." in name:
+        raise CommandError(f"a Swarm allows no dot in the names of services: use {name.replace('.', '-')}")
+    if any("=" in word for word in inherited):
+        raise CommandError("--inherit takes only a name. To give the sandbox its own value, pass --env NAME=VALUE")
     if of in sandbox_names(folder):
         raise CommandError(f"{of} is a sandbox itself: name its original. For a preview, see `skep deploy --help`")
     stacks = stack_reader(folder, secrets, named=[of])()
     original = next(stack for stack in stacks if stack.spec.name == of)
+    _check_secrets(name, original)
     _check_domain(domain, original, stacks)
     draft = SandboxDraft(name, original, domain, [*dict.fromkeys(inherited)], dict(variables))
     if can_ask("table"):
@@ -48,6 +53,12 @@ def add_sandbox(
     write_stack(secrets, name, draft.files(), draft.own_secrets())
     say(f"Wrote {display_path(folder.stacks_path / name / STACK_FILE_NAMES[0])}, which is yours to edit.")
     say(*map(plain, _report(draft, secrets)), *map(plain, _next_steps(draft, secrets, stacks)))
+
+
+def _check_secrets(name: str, original: FolderStack) -> None:
+    """Refuse a name under which a secret of the original would count as the sandbox's own."""
+    for file in sorted(file for file in original.stack.files if file.startswith(f"{SECRETS}/{own_secret(name, '')}")):
+        raise CommandError(f"{original.spec.name} uses {file}, which {name} would take as its own. Choose another name")
 
 
 def _check_domain(domain: str, original: FolderStack, stacks: Sequence[FolderStack]) -> None:

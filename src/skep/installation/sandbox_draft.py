@@ -85,7 +85,8 @@ class SandboxDraft:
         if not self.has_password:
             return {}
         firsts = sorted({_first_name(service) for service in self._routed}, key=lambda name: (len(name), name))
-        own = {name: f"{name.partition('.')[0]}-{self._main_name}" for name in firsts} | {firsts[0]: self._main_name}
+        own = {name: f"{_prefix(name, firsts[1:])}-{self._main_name}" for name in firsts[1:]}
+        own[firsts[0]] = self._main_name
         others = {
             split_domain(name)[0]: own[_first_name(service)]
             for service in self._routed
@@ -193,6 +194,13 @@ class SandboxDraft:
 
 def _first_name(service: StackService) -> str:
     return split_domain(service.options.domains[0])[0]
+
+
+def _prefix(name: str, names: Sequence[str]) -> str:
+    """A label that tells a host name from the other `names`: its first part, or else all of them."""
+    first = name.partition(".")[0]
+    is_unique = sum(one.partition(".")[0] == first for one in names) == 1
+    return first if is_unique else name.replace(".", "-")
 
 
 def _single(domains: list[str]) -> object:
