@@ -1,0 +1,3 @@
+from tests.sim.sandboxes.site import new_site, site
+
+__all__ = ["new_site", "site"]

@@ -1,0 +1,184 @@
+"""Staging: its deploy beside the site's, its data, and the consent before it opens."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from skep.model.sandboxes import SANDBOXES_NETWORK
+from tests.installation.folders import contents, record_builds_in
+from tests.sim.installation.roads import losses_in
+from tests.sim.own_hosts import A
+from tests.sim.sandboxes.site import SandboxSite
+
+pytestmark = pytest.mark.slow
+
+OPEN = {"x-skep": {"outside": True}}
+
+
+def consent(told: str) -> str:
+    """The flags that a refusal asks for."""
+    assert losses_in(told), told
+    return " ".join(f"--accept-loss {name}" for name in losses_in(told))
+
+
+def is_open(site: SandboxSite) -> bool:
+    return "skep.sandbox.outside" in site.admin.site.site.swarm.services.named("staging_db").spec["Labels"]
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("records", ["folder", "servers"])
+def test_its_deploy_takes_no_lock_changes_no_file_and_ships_nothing_to_production(
+    new_site: SandboxSite, records: str
+) -> None:
+    site = new_site
+    record_builds_in(records, Path())
+    site.write_shop(build="../../../shop")
+    site.skep("install --yes")
+    production = site.admin.running_image("shop_web")
+    site.screen.commit_code("Try a branch")
+    hosts = site.screen.hosts
+    hosts.hosts[A].holder = "bob"
+    hosts.network.changes.clear()
+    files = contents(Path())
+
+    site.deploy()
+    site.preview()
+    assert "/staging/web:" in site.admin.running_image("staging_web")
+    assert "/pr/web:" in site.admin.running_image("pr_web")
+    assert "No changes" in site.deploy("staging --no-build")
+    assert contents(Path()) == files
+    assert not hosts.changed("stamp")
+    assert hosts.hosts[A].holder == "bob"
+
+    hosts.hosts[A].holder = ""
+    site.deploy("shop --no-build")
+    assert site.admin.running_image("shop_web") == production
+
+
+def test_it_is_deployed_beside_a_source(site: SandboxSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.follow_git()
+    monkeypatch.setattr("skep.cli.install.release.source_of", lambda _: {"state": "synced"})
+    assert "deploys from git" in site.refused("shop")
+    site.deploy()
+    site.preview()
+    assert site.stacks() == ["pr", "proxy", "shop", "staging"]
+
+
+def test_commands_for_all_stacks_leave_it_out_valid_or_not(site: SandboxSite) -> None:
+    assert site.stacks() == ["proxy", "shop"]
+    site.deploy()
+    site.preview()
+    before = site.inventory()
+    for text in ("x-skep: {sandbox_of: shop}", "x-skep: {sandbox_of: gone}", "x-skep: {sandbox_of: shop}\n["):
+        site.write("staging", text)
+        assert "stacks/" in site.refused("staging")
+        for command in ("install", "deploy", "deploy --prune"):
+            told = site.skep(f"{command} --yes")
+            assert "only by name, as with `skep deploy staging`" in told
+            assert "stack/staging" not in told
+            assert "stack/pr" not in told.replace("stack/proxy", "")
+        assert "staging" not in site.deploy("shop")
+    assert site.inventory() == before
+
+
+def test_a_failing_one_is_no_problem(site: SandboxSite) -> None:
+    site.sleep(400)
+    problems = site.admin.problems()
+    site.write_staging(command=["exit 1"])
+    site.deploy(code=1)
+    site.sleep(900)
+    assert site.admin.problems() == problems
+    assert "staging" in site.stacks()
+    assert "staging" not in str(site.admin.site.sim.senders.accepted("ops"))
+
+
+@pytest.mark.guard
+def test_its_removal_keeps_its_volumes(site: SandboxSite) -> None:
+    site.deploy()
+    site.add_row("staging_data", "kept")
+    site.remove("staging")
+    assert site.stacks() == ["proxy", "shop"]
+    site.deploy()
+    site.add_row("staging_data", "new")
+    assert site.rows("staging_data") == ["kept", "new"]
+
+
+@pytest.mark.guard
+def test_a_running_stack_neither_becomes_a_sandbox_nor_stops_being_one(site: SandboxSite) -> None:
+    site.deploy()
+    site.screen.write("staging", "data", db={"image": "web:1", "volumes": ["data:/data"]})
+    assert "first run `skep stack rm staging --wait`" in site.refused("staging")
+    site.remove("staging")
+    site.deploy()
+    site.write_staging()
+    assert "staging is no sandbox" in site.refused("staging")
+    site.remove("staging")
+    site.deploy()
+
+
+@pytest.mark.guard
+def test_a_deploy_or_a_rollback_opens_it_only_with_consent(site: SandboxSite) -> None:
+    site.deploy()
+    site.write_staging(**OPEN)
+    told = site.refused("staging")
+    assert "staging_db would reach the outside" in told
+    site.deploy(f"staging {consent(told)}")
+    assert is_open(site)
+    site.write_staging(user="1", **OPEN)
+    site.deploy()
+
+    site.write_staging()
+    site.deploy()
+    told = site.skep("stack rollback staging --wait", code=1)
+    assert "staging_db would reach the outside" in told
+    assert not is_open(site)
+    site.skep(f"stack rollback staging --wait {consent(told)}")
+    assert is_open(site)
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("has_way_out", [True, False])
+def test_a_restore_warns_of_a_way_out_and_needs_consent(site: SandboxSite, has_way_out: bool) -> None:
+    site.write_staging(**OPEN if has_way_out else {})
+    site.deploy()
+    site.back_up_shop()
+    told = site.skep("stack restore staging --stack shop", code=1)
+    assert ("staging_db can reach the outside" in told) is has_way_out
+    assert "needs the key of shop" in told
+    site.sleep(60)
+    assert site.rows("staging_data") == []
+    site.skep("stack restore staging --stack shop --yes")
+    site.await_transfer("staging")
+    assert site.rows("staging_data") == site.rows("shop_data") == ["live"]
+
+
+@pytest.mark.parametrize("network", [None, {"name": SANDBOXES_NETWORK}])
+def test_a_domain_needs_an_internal_network_of_the_proxy(new_site: SandboxSite, network: dict[str, str] | None) -> None:
+    new_site.write_proxy(network)
+    new_site.skep("install --yes")
+    assert "Run `skep add proxy --update`" in new_site.refused("staging")
+    if network is None:
+        new_site.skep("add proxy --update")
+        new_site.deploy("proxy staging")
+
+
+@pytest.mark.guard
+def test_a_name_of_production_is_refused_also_with_a_path(site: SandboxSite) -> None:
+    for domain in ("shop.example.org", "shop.example.org/staging"):
+        site.write_staging(domain=domain)
+        assert "shop.example.org belongs to shop_web" in site.refused("staging")
+
+
+def test_a_variable_with_the_domain_of_production_gets_a_warning(site: SandboxSite) -> None:
+    site.write_staging(environment={"BASE_URL": "https://shop.example.org/a", "FROM": "a@shop.example.org"})
+    assert "give the sandbox its own BASE_URL." in site.deploy()
+
+
+def test_it_is_removed_after_its_folder(site: SandboxSite) -> None:
+    site.deploy()
+    shutil.rmtree("stacks/staging")
+    site.skep("install --yes")
+    assert "staging" in site.stacks()
+    site.remove("staging")
+    assert "staging" not in site.stacks()
