@@ -294,7 +294,7 @@ def test_a_needed_value_is_not_unset(complete):
 @pytest.mark.guard
 @pytest.mark.parametrize("change", [("set", "staging", "SMTP=test"), ("unset", "staging", "SMTP")])
 def test_a_file_of_the_original_is_neither_changed_nor_advised(complete, change):
-    assert "belongs to shop" in refusal("env", *change, "--file", "mail.env")
+    assert "takes no variables from mail.env" in refusal("env", *change, "--file", "mail.env")
     assert "--file" not in run_skep("env", *change).err
     assert complete.secrets.get("mail.env") == b"SMTP=live-mail\n"
 

@@ -1448,7 +1448,7 @@ SandboxKind: TypeAlias = Literal["rescue", "staging", "preview"]
 class SandboxView(TypedDict):
     """A closed copy `of` another stack. `folder` has its file, and is empty for a rescue.
 
-    `createdSeconds` and `deployedSeconds` are the wall times of its oldest kept revision and of its newest one."""
+    `createdSeconds` and `deployedSeconds` are the wall times of its oldest kept revision and of its last deploy."""
 
     of: str
     kind: SandboxKind

@@ -19,7 +19,7 @@ from skep.model.folder import ENV_SECRET, STACK_FILE_NAMES
 from skep.model.passwords import PASSWORD_VARIABLE
 from skep.model.stack import StackService
 from skep.planner.sandboxes.addresses import name_pattern
-from skep.planner.volumes.database_logins import ACCOUNTS
+from skep.planner.sandboxes.fills import restored_passwords
 from skep.specs.compose.env_edits import EnvText
 from skep.specs.compose.folder import FolderStack, read_sandbox
 from skep.specs.compose.release_jobs import release_job_names
@@ -118,11 +118,13 @@ class SandboxDraft:
         return {name: own for name, own in found.items() if name not in (*self.variables, *self.inherited)}
 
     def is_database_password(self, name: str) -> bool:
-        """Whether a database of the original has this variable's value as its password, which its dumps then have."""
+        """Whether this variable has a password that a database gets back with the original's data."""
         read = self.original.stack
-        services = read.project.section("services").values()
-        variables = [variable for account in ACCOUNTS for variable in account.password]
-        passwords = {service.section("environment").get(variable) for service in services for variable in variables}
+        passwords = {
+            read.project.section("services", service.name, "environment").get(variable)
+            for service in read.contents.services
+            for variable in restored_passwords(service.options.database)
+        }
         return any(value in passwords for _, defined, value in read.encrypted.defined if defined == name and value)
 
     def own_secrets(self) -> dict[str, bytes]:

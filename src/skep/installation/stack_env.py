@@ -8,11 +8,10 @@ from skep.installation.folder import display_path, writing
 from skep.installation.secrets import VALUE_BYTES_MAX, Secrets
 from skep.installation.variable_files import DotEnv, VariableFile, other_files
 from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
-from skep.model.folder import SECRETS, STACKS
 from skep.specs.compose.env_edits import EnvText, needs_quotes
-from skep.specs.compose.folder import FolderStack, read_folder
+from skep.specs.compose.folder import read_folder
 from skep.specs.compose.reader import Stack
-from skep.specs.compose.sandbox_values import INHERIT_PATH, own_secret
+from skep.specs.compose.sandbox_values import INHERIT_PATH
 from skep.specs.compose.templates import stays_text
 from skep.system.files import lock_folder
 
@@ -54,33 +53,13 @@ class _Reading:
         self.dependents = {*self.errors, *(read.spec.name for read in stacks if _reads(read.stack, file))}
         self.only = only
         self.results = {read.spec.name: (read.mark, read.stack.builds) for read in stacks}
-        self.other_files = {read.spec.name: _own_files(read) for read in stacks}
-        self.owners = {read.spec.name: read.owner for read in stacks}
+        self.other_files = {read.spec.name: other_files(read.stack) for read in stacks}
         self.stack_files = {read.spec.name: read.file for read in stacks}
         self._used = {variable for read in stacks for variable in read.stack.encrypted.used_from(file.name)}
 
     def arrivals(self, name: str) -> set[str]:
         """The values with which a variable reaches the stacks."""
         return {value for used, value in self._used if used == name}
-
-
-def _own_files(read: FolderStack) -> Mapping[str, set[str]]:
-    """The stack's `other_files`. A sandbox also reads those of its original, which it must not change."""
-    name = read.spec.name
-    own = (f"{STACKS}/{name}/", f"{SECRETS}/{own_secret(name, '')}")
-    files = other_files(read.stack)
-    return {file: names for file, names in files.items() if read.owner == name or file.startswith(own)}
-
-
-def _require_own(file: VariableFile, reading: _Reading) -> None:
-    """Raise RefusedError if a change for a sandbox would go into a file of its original."""
-    stack = reading.stack
-    owner = reading.owners.get(stack, stack)
-    if owner != stack and not isinstance(file, DotEnv) and file.name not in reading.other_files[stack]:
-        raise RefusedError(
-            f"nothing was changed, because {file.name} belongs to {owner}. Leave out --file: the variables of "
-            f"{stack} win over that file"
-        )
 
 
 def _reads(stack: Stack, file: VariableFile) -> bool:
@@ -99,7 +78,6 @@ def change_variables(secrets: Secrets, stack: str, values: Values, file: Variabl
     with writing(path), lock_folder(secrets.folder.stacks_path):
         old, text = file.read()
         before = _Reading(secrets, stack, file, old)
-        _require_own(file, before)
         others = {name: found for name, found in before.other_files.get(stack, {}).items() if name != file.name}
         _refuse(list(_misplaced([name for name in values if values[name] is None], text, others)))
         _refuse(list(_input_errors(text, values, display_path(path))))

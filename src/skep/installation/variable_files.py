@@ -15,6 +15,7 @@ from skep.model.folder import ENV_FILE, ENV_SECRET, SECRETS, STACK_FILE_NAMES, S
 from skep.specs.compose.env_edits import EnvText, LiteralText, decode_variables
 from skep.specs.compose.folder import FolderFiles, read_folder
 from skep.specs.compose.reader import Stack
+from skep.specs.compose.sandbox_values import own_secret
 from skep.system.files import write_atomically
 
 
@@ -128,8 +129,14 @@ def read_one_stack(folder: Folder, stack: str) -> Stack:
 
 
 def other_files(stack: Stack) -> Mapping[str, set[str]]:
-    """The names of the variables in each of the stack's files that is no stack's `.env`."""
+    """The names of the variables in each of the stack's files that is no stack's `.env`.
+
+    A sandbox also reads the files of its original, which no command about the sandbox may change.
+    """
     files = sorted(stack.encrypted.variable_files & stack.files)
+    if sandbox := stack.contents.sandbox:
+        own = (f"{STACKS}/{sandbox.folder}/", f"{SECRETS}/{own_secret(sandbox.folder, '')}")
+        files = [file for file in files if file.startswith(own)]
     return {
         file: {name for source, name, _ in stack.encrypted.defined if source == file}
         for file in files

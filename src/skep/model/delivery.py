@@ -12,11 +12,13 @@ class Delivery:
     mark: the sender's keyed hash of the rendered content. An equal mark means that the folder's stack is unchanged.
     contents: the hash of the stored contents, which shows later changes. It has no key, so no view has it.
     confirmed: the sender has seen the deploy succeed.
+    renewed_s: for a preview, the wall time of the last confirmation. A deploy without changes makes no revision.
     """
 
     mark: str
     contents: str
     confirmed: bool = False
+    renewed_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -56,7 +56,7 @@ class Sandbox:
 class SandboxView:
     """A closed copy `of` another stack. `folder` has its file, and is empty for a rescue.
 
-    `createdSeconds` and `deployedSeconds` are the wall times of its oldest kept revision and of its newest one.
+    `createdSeconds` and `deployedSeconds` are the wall times of its oldest kept revision and of its last deploy.
     """
 
     of: str

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.slow]
 PREVIEWS = {"album-pr-12": 1200, "album-pr-13": 1300}
 """The release number in the code of each preview."""
 
-LIVE_VALUES = (f"{SECRET_PREFIX}signing", f"{SECRET_PREFIX}payments")
+LIVE_VALUES = (f"{SECRET_PREFIX}database", f"{SECRET_PREFIX}payments")
 
 
 def domain_of(sandbox: str) -> str:
@@ -91,12 +91,12 @@ def install_production(project: DjangoProject) -> None:
 def add_staging(project: DjangoProject) -> None:
     laptop = project.laptop
     added = laptop.skep("add", "staging", "--sandbox-of", STACK, "--domain", domain_of("staging"))
-    assert "inherit DB_PASSWORD" in added
+    assert "cannot be deployed yet" in added
     assert "lacks DB_PASSWORD, PAYMENT_KEY, SECRET_KEY" in laptop.skep("deploy", "staging", "--yes", exits=1)
     assert "No changes" in laptop.skep("deploy", "--yes")
-    laptop.skep("env", "set", "staging", "PAYMENT_KEY=test", "SECRET_KEY=only-for-staging")
+    laptop.skep("env", "set", "staging", "PAYMENT_KEY=test", "DB_PASSWORD=only-for-staging")
     file = laptop.folder / "stacks/staging/compose.yaml"
-    file.write_text(file.read_text().replace("inherit: []", "inherit: [DB_PASSWORD]"))
+    file.write_text(file.read_text().replace("inherit: []", "inherit: [SECRET_KEY]"))
     commit(laptop.folder)
     assert domain_of("staging") in laptop.skep("deploy", "staging", "--yes")
     assert git(laptop.folder, "status", "--porcelain") == ""
@@ -127,7 +127,7 @@ def check_staging_is_closed(project: DjangoProject) -> None:
     specs = manager.docker("service", "inspect", *services)
     images = sorted({spec["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] for spec in json.loads(specs)})
     builds = " ".join(image for image in images if "/staging/" in image)
-    assert f"{SECRET_PREFIX}database" in specs
+    assert f"{SECRET_PREFIX}signing" in specs
     assert not [value for value in LIVE_VALUES if value in specs]
     assert builds
     assert manager.call(f"docker save {builds} | grep -ac {SECRET_PREFIX}").stdout.strip() == "0"
@@ -175,8 +175,11 @@ def deploy_previews_beside_a_release(project: DjangoProject) -> None:
     assert set(responses) == {(200, str(project.release - 1)), (200, str(project.release))}
     for name, job in jobs.items():
         assert git(job.folder, "status", "--porcelain") == ""
-        assert visit(project, name) == {**visit(project, name), "release": PREVIEWS[name], "photos": {}}
+        state = visit(project, name)
+        assert (state["release"], state["photos"]) == (PREVIEWS[name], {})
     assert visit(project, "staging")["release"] == project.release - 1
+    laptop.skep("stack", "restore", "album-pr-13", "--stack", STACK, "--at", "0s", "--yes", "--wait")
+    assert visit(project, "album-pr-13")["photos"] == {"cat": "A cat"}
     assert "No changes" in laptop.install()
     assert project.state()["release"] == project.release
 
@@ -204,7 +207,8 @@ def check_refusals(project: DjangoProject) -> None:
 def break_a_preview(project: DjangoProject) -> None:
     laptop = project.laptop
     laptop.skep("exec", "album-pr-12", "db", "--", "sh", "-c", "rm $PGDATA/global/pg_control; kill -QUIT 1", exits=None)
-    eventually(lambda: bool(re.search(r"^album-pr-12 .*(Crash|Fail)", laptop.skep("status"), re.M)), True, poll_s=10)
+    eventually(lambda: bool(re.search(r"^album-pr-12 .*keeps exiting", laptop.skep("status"), re.M)), True, poll_s=5)
+    assert "dev.example.test" not in laptop.skep("status").partition("SANDBOX")[0]
     assert "album-pr" not in laptop.skep("deploy", "--yes")
     assert "album-pr" not in str(json.loads(laptop.call("skep", "status", "-o", "json").stdout)["problems"])
 

@@ -233,3 +233,13 @@ def test_a_refused_preview_removes_no_old_one(site: SandboxSite, monkeypatch: py
     monkeypatch.setattr(sandboxes, "time", SimpleNamespace(time=lambda: site.wall_s() + 8 * DAY_S))
     site.add_row("pr_data", "foreign")
     assert "volume pr_data exists" in site.refused("staging --as pr")
+
+
+def test_a_deploy_without_changes_renews_a_preview(site: SandboxSite, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.preview()
+    first_s = site.wall_s()
+    site.sleep(300)
+    site.preview()
+    monkeypatch.setattr(sandboxes, "time", SimpleNamespace(time=lambda: first_s + 7 * DAY_S + 60))
+    site.preview("other")
+    assert "pr" in site.stacks()

@@ -182,3 +182,12 @@ def test_it_is_removed_after_its_folder(site: SandboxSite) -> None:
     assert "staging" in site.stacks()
     site.remove("staging")
     assert "staging" not in site.stacks()
+
+
+@pytest.mark.guard
+def test_a_removal_is_no_way_around_the_consent(site: SandboxSite) -> None:
+    site.deploy()
+    site.add_row("staging_data", "a queued mail")
+    site.remove("staging")
+    site.write_staging(**OPEN)
+    assert "would reach the outside" in site.refused("staging")

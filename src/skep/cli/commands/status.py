@@ -52,7 +52,7 @@ def status(client: Client, form: str, verbose: bool = False) -> None:
 def _lines(client: Client, found: Status, *, wide: bool, verbose: bool) -> list[str]:
     source = _source(client)
     unmanaged, unmanaged_errors = _unmanaged(client)
-    histories, history_errors = _histories(client) if domains(tables.objects(found)) else ([], [])
+    histories, history_errors = _histories(client, found)
     facts = Facts(found, source, histories, history_errors, unmanaged, unmanaged_errors)
     is_detailed = wide or verbose
     dead = DeadHosts() if is_detailed else dead_hosts(facts.problems)
@@ -64,7 +64,7 @@ def _lines(client: Client, found: Status, *, wide: bool, verbose: bool) -> list[
 def _with_history(client: Client, found: Status) -> object:
     """The status with `requests`, `lastOutage` and `lastWait`, unless the history cannot be read. None is null."""
     try:
-        histories = client.get(DOMAINS_PATH, returns=list[DomainHistoryView]) if domains(tables.objects(found)) else []
+        histories = _site_histories(client, found)
     except CommandError as error:
         for line in _omitted(error, "warning: cannot show the last outage"):
             CommandError(line).show()
@@ -73,12 +73,21 @@ def _with_history(client: Client, found: Status) -> object:
     return {**found, **past}
 
 
-def _histories(client: Client) -> tuple[list[DomainHistoryView], list[str]]:
+def _histories(client: Client, found: Status) -> tuple[list[DomainHistoryView], list[str]]:
     """The histories of the domains, or else the lines that replace them."""
     try:
-        return client.get(DOMAINS_PATH, returns=list[DomainHistoryView]), []
+        return _site_histories(client, found), []
     except CommandError as error:
         return [], _omitted(error, "Cannot show the last outage")
+
+
+def _site_histories(client: Client, found: Status) -> list[DomainHistoryView]:
+    """The histories of the domains outside sandboxes. Raises CommandError."""
+    sandboxed = {view["name"] for view in found["workloads"] if view.get("sandbox")}
+    if not domains(view for view in tables.objects(found) if not view.get("sandbox")):
+        return []
+    histories = client.get(DOMAINS_PATH, returns=list[DomainHistoryView])
+    return [history for history in histories if history["service"] not in sandboxed]
 
 
 def _source(client: Client) -> list[str]:

@@ -117,7 +117,7 @@ async def _read_and_deploy(
     wanted = wanted_by(folder, settings, __version__, build_id())
     holder = "" if sandbox else lock_holder("deploy", folder.path)
     connect = partial(connected_by, ssh)
-    builds_early = may_build_early(confirmed=confirmed, verbose=verbose)
+    builds_early = not sandbox and may_build_early(confirmed=confirmed, verbose=verbose)  # its name may be taken
     deployer = Deployer(folder, wanted, connect, release, builder, terminal, holder, records.on_servers, builds_early)
     with closing(release.logins), reporting(release.domain_lines, verbose=verbose) as result:
         ignored = outdated_copies(folder.path, stacks[0]) if sandbox else ignored_parts(folder, stacks, skipped)

@@ -25,7 +25,7 @@ from skep.cli.install.source import source_of
 from skep.cli.install.stacks.deploys import Delivered, deliver_stacks, refusal_lines
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import SAMPLES_HEADING, PendingPlan, StacksPlan, compare_stacks
-from skep.cli.install.stacks.server import object_paths
+from skep.cli.install.stacks.server import StackServer, object_paths
 from skep.cli.output import plain, say, tell
 from skep.cli.polling import poll
 from skep.cli.responses import ExpectedServers, RevisionView, Status
@@ -213,6 +213,8 @@ class ApiRelease:
             self._client, self.stacks, self.options, told=self._told, require_lock=require_lock, steps=self._steps
         )
         self._require_running(delivered)
+        if (sandbox := self._sandbox) and sandbox.spec.name not in delivered.deployed:  # a preview's days start anew
+            self._with_retries(lambda: StackServer(self._client, [sandbox], self.options).confirm(sandbox))
 
     def _require_running(self, delivered: Delivered) -> None:
         """Raise CommandError unless each stack runs the folder's version, also one that needed no deploy."""

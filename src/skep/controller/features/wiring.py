@@ -99,7 +99,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
     alerts = AlertFeature(core, urls.urls)
     objects = Objects(core, drains, urls.holds, backups.jobs)
     pause = PauseFeature(core)
-    deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps, backups.uncovered)
+    deliveries = Deliveries(core.catalog, core.observations, backups.restored_keeps, backups.uncovered, core.clock)
     source = None
     if installation and options.source:
         observer = StackObserver(deliveries, core.status, urls.urls)

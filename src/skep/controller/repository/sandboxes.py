@@ -26,7 +26,8 @@ def sandbox_view(document: SpecDocument | None) -> SandboxView | None:
         return None
     history = since_deletion(document) or document.history
     kind = sandbox.kind(document.key.name)
-    return SandboxView(sandbox.of, kind, sandbox.folder, history[-1].when_s, history[0].when_s)
+    deployed_s = max(history[0].when_s, document.delivery.renewed_s if document.delivery else 0.0)
+    return SandboxView(sandbox.of, kind, sandbox.folder, history[-1].when_s, deployed_s)
 
 
 def owns_volumes(document: SpecDocument) -> bool:

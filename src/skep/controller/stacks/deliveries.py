@@ -17,9 +17,11 @@ from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads, workload_key
 from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
+from skep.model.sandboxes import SandboxKind
 from skep.model.spec import Key, Kind
 from skep.model.text_cache import cache_while_kept
 from skep.planner.stacks.routes import domains_of
+from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable
 
 
@@ -49,6 +51,7 @@ class Deliveries:
     observations: Observations
     restored_keeps: RetentionHolds
     uncovered: UncoveredData
+    clock: Clock
 
     async def views(self) -> tuple[DeliveryView, ...]:
         """The deliveries of the stacks that have one."""
@@ -77,7 +80,8 @@ class Deliveries:
             view = _view(document)
             if document.delivery is None or view is None or view.mark != mark or view.replaced:
                 raise ConflictError(f"{document.key} was changed by another request")
-            return replace(document.delivery, confirmed=True)
+            is_preview = stack_of(document.spec).sandbox_kind is SandboxKind.PREVIEW
+            return replace(document.delivery, confirmed=True, renewed_s=self.clock.wall_s() if is_preview else 0.0)
 
         await self.catalog.change_delivery(Key(Kind.STACK, stack), confirmed)
         return DeliveryView(stack, mark, True, "")

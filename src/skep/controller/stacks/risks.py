@@ -66,12 +66,8 @@ class StackRisks:
         Nothing else blocks a rollback.
         """
         verdict = await self._of_containers(survey, PLAIN)
-        deployed = survey.deployed()
-        risks = [
-            *verdict.risks,
-            *dropped_database_risks(deployed, survey.workloads),
-            *opening_risks(survey.spec, deployed),
-        ]
+        dropped = dropped_database_risks(survey.deployed(), survey.workloads)
+        risks = [*verdict.risks, *dropped, *await self._of_ways_out(survey)]
         return judge_risks(survey.spec.name, risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement)
 
     async def judge_specs(self, survey: StackSurvey, options: ApplyOptions) -> Judgement:
@@ -97,10 +93,13 @@ class StackRisks:
             *failed_image_risks(survey.spec, survey.before, outdated, survey.site),
         ]
         if survey.rollback is None:
-            risks += opening_risks(survey.spec, survey.deployed())
+            risks += await self._of_ways_out(survey)
         if survey.rollback is None and survey.changes_rules():
             risks.append(rules_risk(survey.spec, options.road))
         return risks
+
+    async def _of_ways_out(self, survey: StackSurvey) -> list[Risk]:
+        return [*opening_risks(survey.spec, survey.deployed(), await self.data.pins.stored(survey.cluster.name))]
 
     async def _refused_logins(self, survey: StackSurvey) -> list[LoginChange]:
         """The changes of first-start variables that their databases do not accept."""

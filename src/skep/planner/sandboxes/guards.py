@@ -1,6 +1,6 @@
 """The rules that keep a sandbox from taking or deleting the data of anything else, and from opening unasked."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from skep.model import suggest
 from skep.model.errors import Fault
@@ -66,10 +66,14 @@ def has_way_out(service: JsonObject) -> bool:
     return value_at(service, "Labels", OUTSIDE_LABEL) is not None
 
 
-def opening_risks(stack: StackSpec, deployed: Sequence[WorkloadSpec]) -> Iterator[Risk]:
-    """The risk of giving a way out to a sandbox that may have its original's data. `deployed` are its services now."""
+def opening_risks(stack: StackSpec, deployed: Sequence[WorkloadSpec], pinned: Collection[str]) -> Iterator[Risk]:
+    """The risk of giving a way out to a sandbox that may have its original's data.
+
+    `deployed` are its services now. The `pinned` volumes include those that a removal has left.
+    """
     sandbox = stack.contents.sandbox
-    if not (sandbox and any(mount.type == "volume" for spec in deployed for mount in spec.mounts)):
+    is_mounted = any(mount.type == "volume" for spec in deployed for mount in spec.mounts)
+    if not (sandbox and (is_mounted or any(volume in pinned for volume in named_volumes(stack)))):
         return
     open_now = _open_services(spec.stack.body for spec in deployed if spec.stack)
     opened = _open_services(service.body for service in stack.contents.services) - open_now

@@ -118,10 +118,11 @@ def sandboxes_in(files: FolderFiles) -> list[str]:
 
 
 def is_sandbox(files: FolderFiles, name: str) -> bool:
-    """Whether the stack file in `stacks/NAME` declares a sandbox. The reading of a stack reports an unreadable file."""
-    with suppress(OSError, InvalidError):
-        file = _stack_file(name, files.entries(f"{STACKS}/{name}"))
-        return is_sandbox_file(decode(files.read(file), "replace"))
+    """Whether each stack file in `stacks/NAME` declares a sandbox. The reading of a stack reports any fault."""
+    with suppress(OSError):
+        found = [file for file in files.entries(f"{STACKS}/{name}") if file in STACK_FILE_NAMES]
+        contents = (decode(files.read(f"{STACKS}/{name}/{file}"), "replace") for file in found)
+        return bool(found) and all(map(is_sandbox_file, contents))
     return False
 
 

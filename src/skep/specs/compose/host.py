@@ -141,7 +141,7 @@ class Files:
         if key not in self._contents:
             self.count(path, place)
             try:
-                self._contents[key] = self._read(path, decrypt, is_text)
+                self._contents[key] = self._read(path, place, decrypt, is_text)
             except OSError as error:
                 if required or not isinstance(error, FileNotFoundError | IsADirectoryError):
                     self._report.error(place, f"{failed}: {error.strerror or 'no such file'}")
@@ -161,9 +161,9 @@ class Files:
             self._report.warn(place, _PASSED_ON.format(tool))
         return content
 
-    def _read(self, path: str, decrypt: bool, is_text: bool) -> bytes:
+    def _read(self, path: str, place: Place, decrypt: bool, is_text: bool) -> bytes:
         secret = self._host.env_secret(path)
-        if decrypt and not secret and (value := self._secret(path, is_text)) is not None:
+        if decrypt and not secret and (value := self._secret(path, place, is_text)) is not None:
             self.decrypted.add(path)
             return value
         content = self._read_env_secret(path, secret, decrypt) if secret else self._host.read(path)
@@ -171,8 +171,8 @@ class Files:
             return self.sandbox.dotenv(path, content, self.name(path), is_encrypted=bool(secret))
         return content
 
-    def _secret(self, path: str, is_text: bool) -> bytes | None:
-        if self.sandbox:
+    def _secret(self, path: str, place: Place, is_text: bool) -> bytes | None:
+        if self.sandbox and not self.sandbox.is_own_secret(path, absolute(self._host.directory, place.file)):
             return self.sandbox.secret(path, self.name(path), self._host.secret, is_env=is_text)
         return self._host.secret(path)
 

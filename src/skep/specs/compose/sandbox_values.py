@@ -79,11 +79,15 @@ class SandboxValues:
         values = {name: value for name, value in self.own.items() if name in names}
         return self._replaced(text, values, is_encrypted=is_encrypted)
 
+    def is_own_secret(self, path: str, named_in: str) -> bool:
+        """Whether a secret is the sandbox's. The original may have one whose name begins in the same way."""
+        return self.is_own(named_in) and posixpath.basename(path).startswith(own_secret(self.folder, ""))
+
     def secret(self, path: str, file: str, decrypt: Callable[[str], bytes | None], *, is_env: bool) -> bytes | None:
         """The content for a path that may be a secret. One that `is_env` counts as its variables."""
         folder, name = posixpath.split(path.removesuffix(SUFFIX))
         content = decrypt(path)
-        if content is None or name.startswith(own_secret(self.folder, "")):
+        if content is None:
             return content
         self.seen.add(name)
         with suppress(FileNotFoundError):
