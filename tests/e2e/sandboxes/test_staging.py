@@ -13,6 +13,7 @@ from threading import Event, Thread
 import pytest
 from ruamel.yaml import YAML
 
+from tests.e2e.guides import ROOT, snippet
 from tests.e2e.laptop import Laptop
 from tests.e2e.sandboxes.outside import MailServer, inventory, mail_server, reaches, sql, surroundings
 from tests.e2e.site.django_project import STACK, DjangoProject, django_project
@@ -160,6 +161,13 @@ def clone(project: DjangoProject, preview: str) -> Laptop:
     return replace(laptop, folder_name=f"{preview}/{laptop.folder_name}")
 
 
+def run_step(laptop: Laptop, name: str, preview: str) -> None:
+    """Run a step of the guide's workflow."""
+    workflow = YAML().load(snippet("With GitHub Actions", "yaml", (ROOT / "docs/staging.md").read_text()))
+    [script] = (step["run"] for step in workflow["jobs"]["preview"]["steps"] if step.get("name") == name)
+    assert laptop.call("bash", "-ec", script.replace("shop", STACK), PREVIEW=preview).returncode == 0
+
+
 def deploy_previews_beside_a_release(project: DjangoProject) -> None:
     laptop = project.laptop
     jobs = {preview: clone(project, preview) for preview in PREVIEWS}
@@ -218,13 +226,13 @@ def rebuild(project: DjangoProject) -> None:
     laptop = project.laptop
     job = replace(laptop, folder_name=f"album-pr-13/{laptop.folder_name}")
     laptop.skep("stack", "backup", STACK, "--wait")
-    job.skep("deploy", "staging", "--as", "album-pr-13", "--yes")
+    run_step(job, "Deploy the preview", "album-pr-13")
     laptop.wipe_hosts()
     shutil.rmtree(project.source)
     laptop.install("--restore")
     eventually(lambda: project.outside.ask(DOMAIN, "GET", "/release"), (200, str(project.release)))
     assert project.state()["photos"] == {"cat": "A cat"}
-    assert laptop.skep("stack", "ls", "-q").split() == [STACK, "proxy"]
+    assert [row.split()[0] for row in laptop.skep("stack", "ls").splitlines()[1:]] == [STACK, "proxy"]
 
 
 @pytest.mark.timeout(3000)
@@ -247,7 +255,8 @@ def test_staging_and_previews_stay_apart_from_production(laptop: Laptop) -> None
         with phase("previews: a broken one"):
             break_a_preview(project)
         with phase("previews: their removal"):
-            laptop.skep("stack", "rm", *PREVIEWS, "--wait")
+            for name in (*PREVIEWS, "never-deployed"):
+                run_step(laptop, "Remove the preview", name)
             eventually(lambda: inventory(laptop), before)
         with phase("previews: a rebuild"):
             rebuild(project)
