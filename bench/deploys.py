@@ -27,8 +27,8 @@ from bench.scale import resident_mib
 from bench.table import Row, told
 from skep.api.app import create_api
 from skep.cli.wait import poll_pause_s
-from skep.model.engine import Service, Task
-from skep.model.stack_objects import ClusterObject, ObjectKind
+from skep.model.docker.engine import Service, Task
+from skep.model.stacks.stack_objects import ClusterObject, ObjectKind
 from skep.server.daemon import keep_pauses_short
 from skep.specs.hidden_values import looks_secret
 from skep.system import logs

@@ -22,7 +22,7 @@ from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.machine import InstanceSpec
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry

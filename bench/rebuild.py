@@ -26,7 +26,7 @@ from bench import site
 from bench.install import HOSTS, memory_mb
 from bench.lab import timed
 from bench.table import Row
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 
 ROUNDS, LITTLE_MB, DATA_MB = 3, 2, 1000
 RATIO_MAX, GROWTH_MAX = 1.25, 1.10

@@ -20,7 +20,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.server.daemon import collect_while_busy, keep_pauses_short
 from skep.store.sqlite import SqliteStore

@@ -23,7 +23,7 @@ from tests.cli.top.server import ScriptedServer, message
 
 from bench.table import Row, told
 from skep.cli.top.terminal import END_FRAME
-from skep.model.overview import Overview, ReplicaState
+from skep.model.views.overview import Overview, ReplicaState
 
 LIMIT_MS = 100
 ROUNDS = 3

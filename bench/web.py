@@ -26,7 +26,7 @@ from tests.web.browser import checked_page, chromium, visit
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
 
 from bench.table import Row, told
-from skep.model.overview import Overview, ReplicaState
+from skep.model.views.overview import Overview, ReplicaState
 
 LOADS, UPDATES, KILLS = 7, 50, 5
 CHANGED_REPLICAS = 20

@@ -4,7 +4,7 @@ Swarm stops a task before it starts the replacement, so a drain also waits for t
 services move first, at their own update pace (semantics.md N12, N14, N15).
 
 `NodeDrain` has the steps; start at its `remove`. `ServiceMover` moves the services, with the constraints that
-`model/service_drain.py` builds. A run is one execution of a job. It cannot move, so a drain gives it time to end.
+`model/swarm/service_drain.py` builds. A run is one execution of a job. It cannot move, so a drain gives it time to end.
 """
 
 from collections import Counter
@@ -13,11 +13,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
-from skep.model.engine import ALIVE_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
+from skep.model.docker.engine import ALIVE_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
+from skep.model.docker.swarm_errors import is_unplaced
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.nodes import drain_of, label_drift, relabelled
-from skep.model.service_drain import (
+from skep.model.state import Phase
+from skep.model.swarm.nodes import drain_of, label_drift, relabelled
+from skep.model.swarm.service_drain import (
     excluded_nodes,
     halts_on_failure,
     is_halted,
@@ -29,9 +31,7 @@ from skep.model.service_drain import (
     with_nodes_excluded,
     with_one_replica_leaving,
 )
-from skep.model.service_update import disturbs_others, may_disturb
-from skep.model.state import Phase
-from skep.model.swarm_errors import is_unplaced
+from skep.model.swarm.service_update import disturbs_others, may_disturb
 from skep.ports import Advance, Clock, Clusters, Engine
 from skep.service_updates import send_update
 from skep.system.logs import log

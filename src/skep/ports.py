@@ -17,10 +17,10 @@ from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
-from skep.model.cleaning import HeldImage
-from skep.model.commit import Commit
-from skep.model.disks import DiskUse
-from skep.model.engine import (
+from skep.model.builds.layers import Blob
+from skep.model.disks.cleaning import HeldImage
+from skep.model.disks.disks import DiskUse
+from skep.model.docker.engine import (
     Compute,
     Container,
     ContainerOrigin,
@@ -38,24 +38,24 @@ from skep.model.engine import (
     UseCounters,
     Volume,
 )
-from skep.model.exec import ExecRequest, ExecResult, ExecTarget
-from skep.model.firewall import FirewallTable
-from skep.model.forwarding import Forwarding
-from skep.model.freezes import FreezeOrder, FreezeReport
-from skep.model.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
+from skep.model.docker.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.doctor.forwarding import Forwarding
+from skep.model.domains.urls import UrlCheck, UrlReply
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.hosts import EngineVersions, HostBoot, HostCommand, HostFacts, HostSpec
 from skep.model.json import JsonObject, RawJson
-from skep.model.layers import Blob
 from skep.model.leadership import Lease
-from skep.model.logs import LogLine, LogOptions
+from skep.model.logs.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.maintenance import PortReply
+from skep.model.source.commit import Commit
 from skep.model.spec import Allocation
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
-from skep.model.stop_signals import StopTarget
-from skep.model.swaps import SwapAction, SwappedVolume, SwapReport
+from skep.model.swarm.stop_signals import StopTarget
 from skep.model.unsaved import FillPart, Listing
-from skep.model.urls import UrlCheck, UrlReply
+from skep.model.volume_backups.freezes import FreezeOrder, FreezeReport
+from skep.model.volume_backups.swaps import SwapAction, SwappedVolume, SwapReport
 
 Advance = Callable[[Phase], Awaitable[None]]
 """A callback that stores the phase that is about to start. Raises StaleTermError if this server may no longer act."""
@@ -385,7 +385,7 @@ class Engine(Protocol):
         """Stream an archive that gives the image this name, and lacks the `omitted` blobs.
 
         `on_blobs` then gets the blobs of all its layers. Raises UnavailableError without SSH or Python on the host.
-        An export that is cut off may leave a temporary name (`model/layers.py`).
+        An export that is cut off may leave a temporary name (`model/builds/layers.py`).
         """
 
     def save_images(self, images: Sequence[str]) -> AsyncIterator[bytes]:
@@ -658,7 +658,7 @@ class HoldsImages(Protocol):
         """The `images` that this host's engine does not have."""
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
-        """Copy images to the machine, and give each its alias (model/images.py)."""
+        """Copy images to the machine, and give each its alias (model/docker/images.py)."""
 
 
 @runtime_checkable

@@ -1,12 +1,15 @@
-"""Sends all updates and removals of Swarm services. `model/service_update.py` decides what an update may carry."""
+"""Sends all updates and removals of Swarm services.
+
+`model/swarm/service_update.py` decides what an update may carry.
+"""
 
 from collections.abc import Sequence
 
-from skep.model.engine import EXITED_STATES, WANTED_STATES, Service, Task, is_job
+from skep.model.docker.engine import EXITED_STATES, WANTED_STATES, Service, Task, is_job
 from skep.model.errors import UnavailableError
 from skep.model.json import JsonObject
-from skep.model.service_stop import is_barred, with_stop
-from skep.model.service_update import STORED_LOGIN, Login, safe_update
+from skep.model.swarm.service_stop import is_barred, with_stop
+from skep.model.swarm.service_update import STORED_LOGIN, Login, safe_update
 from skep.ports import Clock, Engine
 
 STOP_POLL_S = 0.1

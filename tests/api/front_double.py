@@ -13,24 +13,24 @@ from skep.controller.features.dependencies import Server
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
-from skep.model.charts import ChartsView
-from skep.model.cleaning import CleaningView, NodeCleaningView
-from skep.model.doctor import Checkup
-from skep.model.domain_history import DomainHistoryView
+from skep.model.disks.cleaning import CleaningView, NodeCleaningView
+from skep.model.docker.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.docker.images import ImageName
+from skep.model.doctor.doctor import Checkup
+from skep.model.domains.domain_history import DomainHistoryView
+from skep.model.domains.urls import UrlView
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.exec import ExecRequest, ExecResult, ExecTarget
-from skep.model.images import ImageName
-from skep.model.installed import PausedSchedule, PauseView
+from skep.model.installation.installed import PausedSchedule, PauseView
 from skep.model.leadership import LeaderView
 from skep.model.lifecycle import Verb
-from skep.model.logs import LogOptions
-from skep.model.nodes import DrainMove
-from skep.model.overview import Overview, ProblemView
+from skep.model.logs.logs import LogOptions
 from skep.model.remarks import as_notes
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
-from skep.model.urls import UrlView
-from skep.model.views import (
+from skep.model.swarm.nodes import DrainMove
+from skep.model.views.charts import ChartsView
+from skep.model.views.overview import Overview, ProblemView
+from skep.model.views.views import (
     ActionView,
     ApplyOptions,
     Caller,
@@ -54,7 +54,7 @@ from skep.model.views import (
     StackPlanView,
     UnmanagedStackView,
 )
-from skep.model.volume_views import StackBackupAges, VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
+from skep.model.views.volume_views import StackBackupAges, VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse
 from tests.api.maintenance_double import MaintenanceDouble

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from skep.model.errors import SkepError
 from skep.model.maintenance import NodeOutage, NodeProgress, Round, RoundNode, RoundPlan, RoundRequest, Work
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 
 DB_WAITS = NodeOutage("db", "it would stop, and wait for volume data until the node is active again", needs_force=False)
 NODES = (

@@ -16,7 +16,7 @@ from pathlib import Path
 from skep.api.app import create_api
 from skep.api.listeners.server import ApiServer
 from skep.api.listeners.tls import Certificates, ServerFiles, TlsServer
-from skep.model.views import ApplyOptions, Caller, ChangeView
+from skep.model.views.views import ApplyOptions, Caller, ChangeView
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.tls_certificates import CLIENT, SERVER, Subject, TestAuthority

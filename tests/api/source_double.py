@@ -2,10 +2,10 @@
 
 from collections import deque
 
-from skep.model.commit import CommitInfo
 from skep.model.errors import NotFoundError, SkepError
-from skep.model.source import SourcePlanView, SourceStackView, SourceState, SourceView, SyncState
-from skep.model.views import Caller
+from skep.model.source.commit import CommitInfo
+from skep.model.source.source import SourcePlanView, SourceStackView, SourceState, SourceView, SyncState
+from skep.model.views.views import Caller
 
 OLD, NEW = CommitInfo("a1" * 20, "Ann", "Add the shop"), CommitInfo("b2" * 20, "Bob", "Release 2")
 STACKS = (SourceStackView("proxy", SyncState.SYNCED, OLD.id), SourceStackView("shop", SyncState.SYNCED, NEW.id))

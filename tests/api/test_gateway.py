@@ -24,7 +24,7 @@ from skep.api.routes import leader as leader_routes
 from skep.model.person import person_headers
 from skep.model.spec import Key
 from skep.model.state import Event
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.api.shared_servers import PATIENT, Server, seen, serving

@@ -9,7 +9,7 @@ from skep.api.listing import Listing, ViewTextCache, reference_body, reference_t
 from skep.api.schemas import list_schema
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView, ListedViews
+from skep.model.views.views import KeyView, ListedViews
 from tests.api.front_double import GROUP, WORKLOAD
 
 AWKWARD = replace(

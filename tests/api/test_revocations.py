@@ -16,7 +16,7 @@ from websockets.sync.client import connect
 from skep.api.access import Credential
 from skep.api.app import create_api
 from skep.api.revocations import RevocationGuard, Revocations
-from skep.model.installed import Installed
+from skep.model.installation.installed import Installed
 from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from tests.api.front_double import FrontDouble

@@ -3,14 +3,20 @@
 from collections import deque
 
 from skep.model.errors import SkepError
-from skep.model.sets import (
+from skep.model.stack_backups.stack_transfers import (
     StackBackupsView,
     StackTransfer,
     StackTransferKind,
     StackTransferPlanView,
     StackTransferRequest,
 )
-from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView
+from skep.model.volume_backups.transfers import (
+    Transfer,
+    TransferKind,
+    TransferPlanView,
+    TransferRequest,
+    VolumeHistoryView,
+)
 
 MOVE = Transfer(
     "t1",

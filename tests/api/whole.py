@@ -9,8 +9,8 @@ from typing import Any
 
 from skep import __version__
 from skep.controller.control_plane import ControlPlane
-from skep.model.engine import StaticCluster
-from skep.model.views import Caller, Info
+from skep.model.docker.engine import StaticCluster
+from skep.model.views.views import Caller, Info
 from skep.specs.parse import SourceFile
 from tests.api.front_double import FIRST_TERM, SERVER
 from tests.sim.controller import Life, Simulation, managers, texts, workload

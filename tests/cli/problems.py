@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.explain.object_problems import ObjectFacts, object_problems
 from tests.api.front_double import FrontDouble
 

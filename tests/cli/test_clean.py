@@ -3,8 +3,8 @@
 import json
 from dataclasses import replace
 
-from skep.model.cleaning import CleaningView, ImageView, Keep
-from skep.model.disks import DiskUse
+from skep.model.disks.cleaning import CleaningView, ImageView, Keep
+from skep.model.disks.disks import DiskUse
 from skep.planner.disks.images import node_view
 from tests.api.bodies import as_json
 from tests.api.front_double import FrontDouble

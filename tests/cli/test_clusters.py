@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from skep.cli.commands.clusters import state_of
-from skep.model.views import ClusterView, EngineView
+from skep.model.views.views import ClusterView, EngineView
 from tests.api.bodies import as_json
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, check_golden

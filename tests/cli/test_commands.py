@@ -11,10 +11,10 @@ from skep import __version__
 from skep.cli.command_table import COMMANDS
 from skep.cli.parameters import Command
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
-from skep.model.views import KeyView, MemberView
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.views import KeyView, MemberView
 from skep.system.blocking_http import Response
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.cli.problems import report_problems

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from skep.model.spec import Key
-from skep.model.views import ClusterView
+from skep.model.views.views import ClusterView
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import PROGRAM, Shell
 from tests.sim.seeds import first_in_ci

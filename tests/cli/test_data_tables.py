@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.output import Table
-from skep.model.sets import Proof, StackBackupsView
-from skep.model.volume_views import VolumeListView
+from skep.model.stack_backups.stack_transfers import Proof, StackBackupsView
+from skep.model.views.volume_views import VolumeListView
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, exit_code
 from tests.cli.test_sets import BACKED_UP, DRILLED, FAILED, PARTS, SET

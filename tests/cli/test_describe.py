@@ -16,10 +16,10 @@ from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import begin
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import described, key_view
-from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Port, WorkloadSpec
 from skep.model.state import Ledger, Record
-from skep.model.views import KeyView, MemberView
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.views import KeyView, MemberView
 from skep.planner.explain.conditions import conditions
 from skep.planner.explain.object_problems import ObjectFacts, object_problems
 from skep.planner.planner import plan

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import Check, CheckResult, Checkup, Finding
-from skep.model.gaps import Gap, GapKind
+from skep.model.doctor.doctor import Check, CheckResult, Checkup, Finding
+from skep.model.stack_backups.gaps import Gap, GapKind
 from tests.api.bodies import as_json
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, check_golden

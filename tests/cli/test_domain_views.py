@@ -14,10 +14,10 @@ from skep.cli.describe import description
 from skep.cli.top.screen import Screen, complete_frame
 from skep.cli.top.state import Overview, State
 from skep.cli.top.text import text_of
-from skep.model.domain_history import DomainHistoryView, Outage
-from skep.model.overview import RemovedItems
-from skep.model.urls import DomainView
-from skep.model.views import KeyView, MemberView
+from skep.model.domains.domain_history import DomainHistoryView, Outage
+from skep.model.domains.urls import DomainView
+from skep.model.views.overview import RemovedItems
+from skep.model.views.views import KeyView, MemberView
 from tests.cli.test_wait import DONE
 from tests.cli.top.domains import ADVICE, advised, answering, misdirected, url_of, with_domains
 from tests.cli.top.overviews import NOW_S, PROBLEMS, as_json, change

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from skep.controller.sets.downloads import Deliver
-from skep.model.downloads import Download, DownloadRequest, Inventory
 from skep.model.errors import DisconnectedError, NotFoundError, RejectedError
+from skep.model.stack_backups.downloads import Download, DownloadRequest, Inventory
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Result, run_skep

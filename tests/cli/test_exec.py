@@ -9,10 +9,10 @@ import pytest
 
 from skep.cli import parser
 from skep.cli.completion import complete_names
+from skep.model.docker.exec import ExecRequest
 from skep.model.errors import NotFoundError
-from skep.model.exec import ExecRequest
 from skep.model.spec import Key
-from skep.model.views import MemberView
+from skep.model.views.views import MemberView
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.terminal import Terminal

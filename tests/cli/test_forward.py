@@ -12,7 +12,7 @@ from skep.cli.forward.forwarder import LOOPBACK, listening
 from skep.cli.values import PortPair, port_pair
 from skep.controller.operations.forward_sessions import Hold
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import run_skep

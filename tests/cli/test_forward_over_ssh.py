@@ -14,7 +14,7 @@ import pytest
 
 from skep.cli.forward.forwarder import LOOPBACK
 from skep.controller.operations.forward_sessions import Hold
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.cli.ssh_host import SshHost, ssh_host

@@ -1,6 +1,6 @@
 """The lines of `skep status` on what a dead host would lose."""
 
-from skep.model.volume_views import BackupAge, StackBackupAges
+from skep.model.views.volume_views import BackupAge, StackBackupAges
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import Shell
 

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.domains.urls import DomainView, ProxyView, UrlState, UrlView
 from skep.model.errors import NotReadyError
 from skep.model.maintenance import DomainOutage, NodeProgress, RoundState, RoundStep, Work
-from skep.model.urls import DomainView, ProxyView, UrlState, UrlView
 from tests.api.front_double import FrontDouble
 from tests.api.maintenance_double import NODES, PLAN, ROUND
 from tests.cli.shell import Shell, check_golden

@@ -9,7 +9,7 @@ import pytest
 from skep.cli.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key
-from skep.model.views import ClusterView, DrainEffectView, MemberView, NodeListView
+from skep.model.views.views import ClusterView, DrainEffectView, MemberView, NodeListView
 from tests.api.front_double import GROUP, NODE, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Shell, check_golden

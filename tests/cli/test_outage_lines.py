@@ -2,8 +2,8 @@
 
 from skep.cli.domain_lines import domain_lines, domains, last_wait, outage_lines, verdict, wait_lines
 from skep.cli.output import moment
-from skep.model.domain_history import DomainHistoryView, Outage, Wait
-from skep.model.urls import DomainView, UrlState
+from skep.model.domains.domain_history import DomainHistoryView, Outage, Wait
+from skep.model.domains.urls import DomainView, UrlState
 from tests.cli.top.domains import answering, url_of
 from tests.cli.top.overviews import as_json
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.problem_lines import problem_lines
-from skep.model.overview import Attention, ProblemView
 from skep.model.state import Condition, ConditionType
+from skep.model.views.overview import Attention, ProblemView
 from tests.api.bodies import as_json
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.problems import report_problems

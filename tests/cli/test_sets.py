@@ -9,9 +9,16 @@ import pytest
 
 from skep.cli.completion import complete_names
 from skep.model.errors import NotFoundError
-from skep.model.sets import Proof, SetView, StackBackupsView, StackPartView, StackTransfer, StackTransferKind
-from skep.model.transfers import TransferState
-from skep.model.volume_views import StackBackupSummary, VolumeListView
+from skep.model.stack_backups.stack_transfers import (
+    Proof,
+    SetView,
+    StackBackupsView,
+    StackPartView,
+    StackTransfer,
+    StackTransferKind,
+)
+from skep.model.views.volume_views import StackBackupSummary, VolumeListView
+from skep.model.volume_backups.transfers import TransferState
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
 from tests.api.transfers_double import PLAN, RESTORE, STACK_PLAN

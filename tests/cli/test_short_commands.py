@@ -8,7 +8,7 @@ import pytest
 
 from skep.cli import parser
 from skep.model.spec import Key
-from skep.model.views import KeyView, MemberView
+from skep.model.views.views import KeyView, MemberView
 from tests.api.front_double import STACK, WORKLOAD, FrontDouble
 from tests.cli.shell import Shell, run_skep
 

@@ -11,13 +11,13 @@ import pytest
 from skep.cli.client import Client
 from skep.cli.commands.status import status
 from skep.cli.errors import CommandError, ServerRefusalError
-from skep.model.domain_history import DomainHistoryView, Outage
-from skep.model.overview import Attention, ProblemView
-from skep.model.requests import RequestsView
+from skep.model.domains.domain_history import DomainHistoryView, Outage
+from skep.model.domains.requests import RequestsView
+from skep.model.domains.urls import DomainView, UrlState
 from skep.model.state import Condition, ConditionType
-from skep.model.urls import DomainView, UrlState
-from skep.model.views import KeyView, MemberView
-from skep.model.volume_views import BackupAge, StackBackupAges
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.views import KeyView, MemberView
+from skep.model.views.volume_views import BackupAge, StackBackupAges
 from skep.planner.explain.server_problems import pause_problem
 from tests.api.bodies import as_json
 from tests.cli.test_wait import DONE

@@ -8,10 +8,10 @@ import pytest
 
 from skep.cli.client import Client
 from skep.cli.errors import ServerRefusalError
-from skep.model.commit import CommitInfo
 from skep.model.errors import NotReadyError, SkepError, UnavailableError
 from skep.model.remarks import Remark
-from skep.model.source import (
+from skep.model.source.commit import CommitInfo
+from skep.model.source.source import (
     SourcePause,
     SourcePlanView,
     SourceStackPlan,
@@ -21,7 +21,7 @@ from skep.model.source import (
     SyncAction,
     SyncState,
 )
-from skep.model.views import PlanView
+from skep.model.views.views import PlanView
 from tests.api.front_double import FrontDouble
 from tests.api.source_double import NEW, OLD, STACKS, SYNCED
 from tests.cli.shell import Shell, check_golden

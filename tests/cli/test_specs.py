@@ -11,7 +11,7 @@ import pytest
 from skep.cli.commands.apply import with_option_names
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller, ChangeView
+from skep.model.views.views import Caller, ChangeView
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
 from tests.cli.shell import Shell

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.spec import Key
-from skep.model.views import Caller, ChangeView, ObjectPlanView, RevisionView
+from skep.model.views.views import Caller, ChangeView, ObjectPlanView, RevisionView
 from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import Shell
 

@@ -17,7 +17,7 @@ from skep.model.errors import Fault, InvalidError
 from skep.model.remarks import Remark
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
-from skep.model.views import (
+from skep.model.views.views import (
     ApplyOptions,
     Caller,
     ChangeView,

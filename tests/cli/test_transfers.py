@@ -16,7 +16,8 @@ from skep.controller.repository.stack_workloads import workloads_of
 from skep.installation.selection import FOLDER_FLAG, with_site_commands
 from skep.model.errors import NotReadyError
 from skep.model.spec import StackSpec
-from skep.model.transfers import (
+from skep.model.views.volume_views import VolumeListView
+from skep.model.volume_backups.transfers import (
     CopyReader,
     OldCopy,
     SnapshotView,
@@ -26,7 +27,6 @@ from skep.model.transfers import (
     TransferStep,
     VolumeHistoryView,
 )
-from skep.model.volume_views import VolumeListView
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.api.transfers_double import MOVE, PLAN

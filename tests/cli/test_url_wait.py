@@ -9,8 +9,8 @@ from skep.cli import tables
 from skep.cli.client import Client
 from skep.cli.errors import CommandError, StaleAnswerError
 from skep.cli.wait import Goal, wait_for
-from skep.model.urls import UrlState, UrlView
-from skep.model.views import KeyView, MemberView
+from skep.model.domains.urls import UrlState, UrlView
+from skep.model.views.views import KeyView, MemberView
 from tests.api.bodies import as_json
 from tests.cli.test_wait import DONE
 

@@ -7,9 +7,9 @@ import pytest
 
 from skep.cli.completion import complete_names
 from skep.model.spec import Key
-from skep.model.views import MemberView
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeView
-from skep.model.volumes import VolumeState
+from skep.model.views.views import MemberView
+from skep.model.views.volume_views import VolumeChangeView, VolumeListView, VolumeView
+from skep.model.volumes.volumes import VolumeState
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Shell

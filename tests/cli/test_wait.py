@@ -19,10 +19,10 @@ from skep.cli.errors import CommandError, NoServerError
 from skep.cli.revisions import describe_superseding
 from skep.cli.values import duration
 from skep.cli.wait import Goal, judge, wait_for
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from tests.api.bodies import as_json
 from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.api.running import Running, running

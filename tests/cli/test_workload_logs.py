@@ -19,9 +19,9 @@ from skep.cli.errors import ServerRefusalError
 from skep.cli.event_stream import EventStream, Sent
 from skep.cli.periods import parse_period
 from skep.model.errors import UnavailableError
-from skep.model.logs import SECOND_NS
+from skep.model.logs.logs import SECOND_NS
 from skep.model.spec import Key
-from skep.model.views import RevisionView
+from skep.model.views.views import RevisionView
 from tests.api.front_double import FrontDouble
 from tests.api.running import running
 from tests.cli.shell import PROGRAM, Output, Result, Shell

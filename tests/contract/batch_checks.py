@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from skep.model.restic import (
+from skep.model.restic.restic import (
     Action,
     Backup,
     BatchPlace,

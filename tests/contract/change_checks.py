@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-from skep.model.restic import Backup, Cause, Done, Read
+from skep.model.restic.restic import Backup, Cause, Done, Read
 from tests.contract.restic_beds import Bed, RealBed, cause, new_volume, saved
 
 NAMES = (

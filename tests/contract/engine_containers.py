@@ -3,7 +3,7 @@
 import pytest
 
 from skep.docker.node_image import EXAMPLE_IMAGE
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import ConflictError, NotFoundError, RejectedError
 from tests.conditions import until
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name

@@ -3,7 +3,7 @@
 import asyncio
 import os
 
-from skep.model.exec import STDERR, STDOUT, ExecRequest, ExecResult
+from skep.model.docker.exec import STDERR, STDOUT, ExecRequest, ExecResult
 from skep.ports import Process, RunsCommands
 from tests.contract.engine_bed import WITHIN_S, Bed, body, name
 

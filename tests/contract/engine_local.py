@@ -11,11 +11,11 @@ import pytest
 
 from skep.controller.builds.streams import load_checked
 from skep.docker.node_image import EXAMPLE_IMAGE
-from skep.model.builds import BUILD_PREFIX
-from skep.model.cleaning import HeldImage
-from skep.model.engine import DataVolume
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.disks.cleaning import HeldImage
+from skep.model.docker.engine import DataVolume
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.lookups import LookupFailure, RegistryError
 from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.disks.images import decide
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name

@@ -9,8 +9,8 @@ import pytest
 from skep.controller.stacks.object_drivers import SwarmObjects
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
-from skep.model.views import ObjectPlanView
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind
+from skep.model.views.views import ObjectPlanView
 from skep.planner.stacks.objects import Inventory, network_change
 from tests.conditions import until
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, name

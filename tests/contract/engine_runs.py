@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from skep.model.engine import Task
-from skep.model.runs import RUN_LABEL
-from skep.model.service_drain import is_updating
-from skep.model.swarm_errors import exit_code, is_unplaced
+from skep.model.docker.engine import Task
+from skep.model.docker.swarm_errors import exit_code, is_unplaced
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.swarm.service_drain import is_updating
 from skep.planner.runs.copies import is_sealed, sealed
 from tests.conditions import until
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, name

@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from skep.docker import decode
-from skep.model.engine import UseCounters
+from skep.model.docker.engine import UseCounters
 from skep.model.errors import NotFoundError
 from skep.ports import Engine, MeasuresContainers
 from tests.conditions import until

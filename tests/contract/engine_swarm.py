@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Compute, Node, Service
+from skep.model.docker.engine import Compute, Node, Service
 from skep.model.errors import (
     ConflictError,
     NotFoundError,

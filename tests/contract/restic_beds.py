@@ -20,9 +20,9 @@ from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import build_restic_image
-from skep.model.engine import StaticCluster
-from skep.model.images import alias
-from skep.model.restic import (
+from skep.model.docker.engine import StaticCluster
+from skep.model.docker.images import alias
+from skep.model.restic.restic import (
     HELPER_IMAGE,
     Action,
     Cause,

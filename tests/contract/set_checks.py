@@ -6,9 +6,11 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
-from skep.model.build_record import BuildRecord
-from skep.model.restic import (
+from skep.model.builds.build_record import BuildRecord
+from skep.model.builds.saved_builds import SavedRelease
+from skep.model.builds.stack_records import named
+from skep.model.restic.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.restic.restic import (
     Backup,
     Cause,
     CopyVolume,
@@ -23,8 +25,6 @@ from skep.model.restic import (
     Seal,
     SnapshotKind,
 )
-from skep.model.saved_builds import SavedRelease
-from skep.model.stack_records import named
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, RealBed, cause, listed, new_volume, saved
 from tests.engines.restic import PASSWORD, programs

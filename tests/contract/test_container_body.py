@@ -14,7 +14,7 @@ from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import build_example_image
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import NoImageError, RejectedError
 from skep.model.spec import Device, Gpus, HealthCheck, Mount, Port, Resources, WorkloadSpec
 from skep.model.state import Limits, Member, Phase, Record

@@ -12,7 +12,7 @@ import pytest
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.contract import engine_containers, engine_exec, engine_local
 from tests.contract.engine_bed import Bed, Check

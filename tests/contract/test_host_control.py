@@ -11,7 +11,7 @@ from uuid import uuid4
 import pytest
 
 from skep.model.errors import RejectedError, StaleTermError, UnavailableError
-from skep.model.hosts import CommandState, EngineVersions, HostCommand
+from skep.model.hosts.hosts import CommandState, EngineVersions, HostCommand
 from skep.model.maintenance import PortReply
 from skep.ports import HostControl
 from skep.system.clock import SystemClock

@@ -4,8 +4,8 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 
+from skep.model.doctor.forwarding import Forwarding
 from skep.model.errors import RejectedError
-from skep.model.forwarding import Forwarding
 from skep.system.ssh.host_control import SshHostControl
 from tests.contract.test_host_control import Bed, FakeBed, RealBed
 from tests.engines.host import HostEngine

@@ -7,7 +7,7 @@ import pytest
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.model.errors import NotFoundError, RejectedError
-from skep.model.logs import LogLine, LogOptions
+from skep.model.logs.logs import LogLine, LogOptions
 from skep.ports import StreamsLogs
 from tests.engines.host import HostEngine
 from tests.fakes.logs import LogCluster

@@ -14,8 +14,8 @@ from threading import Event, Thread
 
 import pytest
 
-from skep.model.proxy_settings import METRICS_ADDRESS, METRICS_FLAGS, QUICK_RELOAD_FLAG
-from skep.model.requests import SLOW_S
+from skep.model.domains.proxy_settings import METRICS_ADDRESS, METRICS_FLAGS, QUICK_RELOAD_FLAG
+from skep.model.domains.requests import SLOW_S
 from skep.planner.requests.counters import Counters, Counts, parse_counters, reloads_in
 from tests.e2e.waiting import eventually
 from tests.engines import conda

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
+from skep.model.domains.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
 from skep.planner.logs.failed_requests import request_text, routes_of
 from tests.contract.test_proxy_counters import LOOPBACK, free_port
 from tests.e2e.waiting import eventually

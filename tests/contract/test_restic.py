@@ -17,7 +17,7 @@ import pytest
 
 from skep.model.backup_policy import Keep
 from skep.model.errors import RejectedError
-from skep.model.restic import (
+from skep.model.restic.restic import (
     HELPER_LABEL,
     Backup,
     Cause,
@@ -508,7 +508,7 @@ async def a_false_start_is_repeated_by_a_swarm(bed: RealBed) -> None:
 
     with (
         patch("skep.controller.backups.restic_jobs.service_body", without_program),
-        patch("skep.model.swarm_errors._BUSY_SECRETS", re.compile("/absent")),
+        patch("skep.model.docker.swarm_errors._BUSY_SECRETS", re.compile("/absent")),
     ):
         await bed.jobs.create(order)
         state = await bed.until(order, lambda state: state.outcome)

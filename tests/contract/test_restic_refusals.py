@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.logs import LogLine
-from skep.model.restic import Cause, Check, Done, ListSnapshots, Order, Outcome, Read, Repository, Restore
-from skep.model.runs import RunState, Verdict
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Cause, Check, Done, ListSnapshots, Order, Outcome, Read, Repository, Restore
+from skep.model.runs.runs import RunState, Verdict
 from skep.planner.backups import restic_output
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.restic import PASSWORD, loopback_rest_server, programs, read

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from skep.installation.stack_files import read_stacks
-from skep.model.commit import CommitInfo, CommitRefusedError, Remote
 from skep.model.errors import InvalidError, NotFoundError, UnavailableError
 from skep.model.folder import MARKER_FILE
+from skep.model.source.commit import CommitInfo, CommitRefusedError, Remote
 from skep.ports import Source
 from tests.engines.git import commit, git
 from tests.engines.gitea import Gitea, gitea

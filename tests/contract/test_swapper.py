@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX, SwapAction, SwappedVolume, SwapState
+from skep.model.volume_backups.swaps import ASIDE_PREFIX, INCOMING_PREFIX, SwapAction, SwappedVolume, SwapState
 from skep.system.clock import SystemClock
 from skep.system.ssh.swapper import SshSwapper
 from tests.engines.host_systems import WITH_SYSTEMD

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import trustme
 
-from skep.model.domains import ROUTER_HEADER
-from skep.model.holds import HOLD_HEADER
-from skep.model.urls import RoutedResponse, UrlCheck, UrlFault, UrlReply
+from skep.model.domains.domains import ROUTER_HEADER
+from skep.model.domains.held_requests import HOLD_HEADER
+from skep.model.domains.urls import RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.system.url_probes import HttpProbes
 from tests.fakes.url_probes import FakeUrlProbes
 

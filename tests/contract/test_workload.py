@@ -12,7 +12,7 @@ import pytest
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import build_example_image
-from skep.model.engine import ClusterKind, Container, StaticCluster
+from skep.model.docker.engine import ClusterKind, Container, StaticCluster
 from skep.ports import Clock, Engine, Engines
 from skep.system.clock import SystemClock
 from tests.contract.engine_bed import swarm_of_two

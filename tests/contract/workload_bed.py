@@ -8,9 +8,9 @@ from typing import Protocol, TypeVar
 
 from skep.controller.control_plane import ControlPlane
 from skep.docker.node_image import EXAMPLE_IMAGE
-from skep.model.engine import ClusterKind, Container
+from skep.model.docker.engine import ClusterKind, Container
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from skep.ports import Clock, Engine
 from skep.specs.parse import SourceFile
 

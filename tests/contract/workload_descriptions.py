@@ -1,8 +1,8 @@
 """What workloads promise to say of each replica, whatever they run on: what befell it, what comes next and when."""
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Key, Kind
-from skep.model.views import MemberView
+from skep.model.views.views import MemberView
 from tests.contract.workload_bed import Bed, Check, name
 
 

@@ -1,7 +1,7 @@
 """What jobs promise when people change their minds, whatever they run on."""
 
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.contract.workload_bed import Bed, Check, name
 
 ENDS_WELL = ["sh", "-c", "sleep 0.2; exit 0"]

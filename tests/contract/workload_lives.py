@@ -11,7 +11,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Clock, Engines
 from skep.store.memory import MemoryStore

@@ -10,11 +10,11 @@ from typing import Any, cast
 
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.controller.workloads.ownership import PREFIX
-from skep.model.engine import ClusterKind, Service
+from skep.model.docker.engine import ClusterKind, Service
 from skep.model.errors import SkepError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import ApplyOptions, Caller, KeyView
+from skep.model.views.views import ApplyOptions, Caller, KeyView
 from skep.specs.parse import SourceFile
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, name
 

@@ -1,9 +1,9 @@
 """What workloads promise of a roll that fails, whatever they run on (semantics.md W46, W47, F11)."""
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from tests.contract.workload_bed import OTHER_IMAGE, Bed, Check, name
 
 ENDS = ["sh", "-c", "exit 3"]

@@ -1,9 +1,9 @@
 """What is given up, says so, and is tried again when people ask for it, whatever it runs on (semantics.md W38)."""
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.contract.workload_bed import Bed, Check, name
 
 ENDS_BADLY = ["sh", "-c", "sleep 0.2; exit 3"]

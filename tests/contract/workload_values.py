@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, cast
 
-from skep.model.engine import ClusterKind, architecture
+from skep.model.docker.engine import ClusterKind, architecture
 from skep.ports import InspectsContainers
 from tests.contract.workload_bed import Bed, Check, Replica, name
 

@@ -5,11 +5,11 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, Replica, name
 from tests.contract.workload_rollbacks import ROLLBACK_CHECKS
 

@@ -9,10 +9,10 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.repository.records import RecordRepository
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry

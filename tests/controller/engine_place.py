@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 
 from skep.controller.clusters.static import StaticClusters
-from skep.model.engine import ClusterSnapshot, EngineInfo, EngineState, StaticCluster
+from skep.model.docker.engine import ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.loop import SimClock, run
 

@@ -12,8 +12,8 @@ from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.ownership import OwnerProbes, OwnUids
-from skep.model.engine import Container, EngineInfo, Image, StaticCluster
-from skep.model.lookups import LookupFailure
+from skep.model.docker.engine import Container, EngineInfo, Image, StaticCluster
+from skep.model.docker.lookups import LookupFailure
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Entry, Limits, Observed, Phase, Record

@@ -4,8 +4,8 @@ import pytest
 
 from skep.controller.charts.day import Day, SeriesKey
 from skep.controller.charts.samples import Reading, Sample, highest, summed, uses
-from skep.model.charts import SAMPLES_MAX, STEP_S, Chart, ChartsView, Quantity
-from skep.model.engine import UseCounters
+from skep.model.docker.engine import UseCounters
+from skep.model.views.charts import SAMPLES_MAX, STEP_S, Chart, ChartsView, Quantity
 
 WEB = SeriesKey("service", "web", Quantity.CPUS)
 

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 
 
 def write_context(folder: Path, name: str, host: str, tls: TlsFiles | None = None, **more: Any) -> None:

@@ -13,7 +13,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.status.views import static_view
 from skep.docker.decode import classic_body, create_kind, remove_kind
 from skep.docker.engine import DockerEngine, DockerEngines
-from skep.model.engine import ClusterKind, StaticCluster
+from skep.model.docker.engine import ClusterKind, StaticCluster
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.system.clock import SystemClock
 from tests.fakes.classic_swarm import UNREPORTED, ClassicSwarm

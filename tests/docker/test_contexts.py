@@ -7,7 +7,7 @@ from pathlib import Path, PosixPath
 
 from skep.docker.endpoints import Access, DockerContext, may_exist, read_context
 from skep.docker.engine import DockerEngine
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from skep.system.ssh.connections import Ssh
 from tests.docker.docker_settings import write_context

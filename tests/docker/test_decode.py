@@ -9,7 +9,7 @@ from skep.docker import decode
 from skep.docker.connection import VersionAnswer, chosen_version
 from skep.docker.decode import engine_error, redact, start_kind
 from skep.docker.engine import split_reference
-from skep.model.engine import EngineEvent, Image, Node, Task
+from skep.model.docker.engine import EngineEvent, Image, Node, Task
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 
 REFUSALS: list[tuple[int, str, type[SkepError]]] = [

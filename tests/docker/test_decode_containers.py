@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from skep.docker.decode import ContainerAnswer, InspectAnswer, node_of, own_name, read_container, read_inspected
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 
 DATA = Path(__file__).parents[1] / "data" / "docker"
 

@@ -7,9 +7,9 @@ import pytest
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.model.docker.lookups import RegistryError
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.lookups import RegistryError
 from tests.conditions import until
 from tests.engines.host import HostEngine
 from tests.engines.machines import open_machines, spec

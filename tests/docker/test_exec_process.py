@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from skep.docker.engine import DockerEngine
+from skep.model.docker.exec import ExecRequest, ExecResult
 from skep.model.errors import SkepError
-from skep.model.exec import ExecRequest, ExecResult
 from tests.contract.engine_exec import communicate
 from tests.docker.test_exec import frame
 from tests.fakes.http_server import VERSION, say

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.endpoints import check_for_machines, find_engine, host_tls, is_local
-from skep.model.engine import EngineInfo, TlsFiles
+from skep.model.docker.engine import EngineInfo, TlsFiles
 from skep.model.errors import NotFoundError, RefusedError
 from tests.docker import docker_settings
 

@@ -12,9 +12,9 @@ from skep.docker.decode import pull_kind
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
 from skep.docker.registry_auth import Credentials
-from skep.model.engine import Image
+from skep.model.docker.engine import Image
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.errors import NoImageError, UnavailableError
-from skep.model.lookups import LookupFailure, RegistryError
 from tests.fakes import docker_hub
 from tests.fakes.http_server import Answer, say, serving
 

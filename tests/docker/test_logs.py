@@ -4,7 +4,7 @@ import pytest
 
 from skep.docker.logs import LINE_BYTES_MAX, LogDecoder
 from skep.model.errors import UnavailableError
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
 
 

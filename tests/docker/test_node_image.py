@@ -23,9 +23,9 @@ from skep.docker.node_image import (
     restic_entries,
     tar_stream,
 )
-from skep.model.engine import EngineInfo, Image
+from skep.model.docker.engine import EngineInfo, Image
+from skep.model.docker.images import normal
 from skep.model.errors import NoImageError, NotFoundError, RejectedError, UnavailableError
-from skep.model.images import normal
 from tests.conditions import until
 from tests.engines.host import HostEngine
 

@@ -16,7 +16,7 @@ import pytest
 
 from skep.docker import push_receiver
 from skep.docker.exports import new_order
-from skep.model.layers import Blob
+from skep.model.builds.layers import Blob
 
 OLD, NEW, CONFIG = (f"sha256:{digit * 64}" for digit in "123")
 ORDER = new_order("engine", "web:1", [Blob(OLD, 500)])

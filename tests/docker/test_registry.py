@@ -12,8 +12,8 @@ import pytest
 
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
+from skep.model.docker.lookups import RegistryError
 from skep.model.errors import NoImageError, RejectedError
-from skep.model.lookups import RegistryError
 from tests.engines import registry
 from tests.engines.host import HostEngine
 

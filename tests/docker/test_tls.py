@@ -16,7 +16,7 @@ from skep.docker.decode import UnreachableError
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine
 from skep.docker.tls import tls_context, tls_fault
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.api.tls_certificates import SERVER, Subject, TestAuthority
 from tests.engines.certificates import Authority

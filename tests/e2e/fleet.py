@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.hosts.test_own_hosts import groups
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trustme
 
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 
 
 class Authority:

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from skep.model.engine import Container, EngineEvent, EngineInfo, Image, Node, Service, Task
+from skep.model.docker.engine import Container, EngineEvent, EngineInfo, Image, Node, Service, Task
 from skep.planner.render.service_spec import STATE_LABEL
 from skep.ports import Clock
 

@@ -14,7 +14,7 @@ from random import Random
 from typing import Any
 from urllib.parse import unquote
 
-from skep.model.engine import Container, EngineEvent
+from skep.model.docker.engine import Container, EngineEvent
 from skep.model.errors import ConflictError, NotFoundError, SkepError
 from skep.ports import Clock, Engine
 from tests.fakes.classic_swarm_json import event_value, inspected, listed

@@ -4,7 +4,7 @@ import json
 from datetime import UTC, datetime
 
 from skep.docker.decode import HOST_DOWN
-from skep.model.engine import Container, EngineEvent
+from skep.model.docker.engine import Container, EngineEvent
 
 _STATUSES = {"running": "Up 1 second", "created": "Created", "paused": "Up 1 second (Paused)", "dead": "Dead"}
 

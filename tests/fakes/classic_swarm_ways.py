@@ -11,7 +11,7 @@ from aiohttp import web
 from skep.docker.connection import SILENCE_S, Connection, Lane, Request
 from skep.docker.decode import engine_error
 from skep.docker.engine import DockerEngine
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import UnavailableError
 from tests.fakes.classic_swarm import Answer, Asked, ClassicSwarm
 

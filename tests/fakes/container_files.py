@@ -7,10 +7,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from skep.model.databases import is_within
-from skep.model.engine import Container, Volume, VolumeUse
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Container, Volume, VolumeUse
+from skep.model.docker.images import unaliased
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
-from skep.model.images import unaliased
 from skep.model.unsaved import SQLITE_COMPANIONS, FillPart, ListedFile, Listing
 from tests.fakes.engine_calls import Calls
 from tests.fakes.kernel import Kernel

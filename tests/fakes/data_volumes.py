@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from skep.model.engine import DataVolume, Volume
+from skep.model.docker.engine import DataVolume, Volume
 from skep.model.errors import ConflictError, NotFoundError
 from skep.model.json import list_at, value_at
 from tests.fakes.engine_calls import Calls

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from skep.model.errors import SkepError
-from skep.model.logs import SECOND_NS
+from skep.model.logs.logs import SECOND_NS
 from skep.system.kept_logs import search
 from skep.system.kept_logs.files import Places
 from skep.system.kept_logs.keeper import Keeper

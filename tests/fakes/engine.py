@@ -6,7 +6,7 @@ from typing import TypeVar
 
 from skep.docker.lookups import refusal_error
 from skep.docker.registry_auth import ANONYMOUS
-from skep.model.engine import (
+from skep.model.docker.engine import (
     EngineEvent,
     EngineInfo,
     JoinTokens,
@@ -17,11 +17,11 @@ from skep.model.engine import (
     SwarmLabels,
     Task,
 )
+from skep.model.docker.exec import ExecRequest
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
-from skep.model.lookups import LookupFailure, RegistryError
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.model.state import Role
 from tests.fakes.engine_calls import SCHEME, Filters, Net
 from tests.fakes.engine_local import LocalCalls

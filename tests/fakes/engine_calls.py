@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
+from skep.model.docker.lookups import LookupFailure
 from skep.model.errors import UnavailableError
-from skep.model.lookups import LookupFailure
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
 

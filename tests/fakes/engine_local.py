@@ -7,13 +7,13 @@ from functools import partial
 from hashlib import sha256
 from itertools import count
 
-from skep.model.cleaning import HeldImage
-from skep.model.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
+from skep.model.builds.layers import Blob
+from skep.model.disks.cleaning import HeldImage
+from skep.model.docker.engine import KILLED_CODE, Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
-from skep.model.layers import Blob
-from skep.model.logs import LogLine, LogOptions
-from skep.model.restic import HELPER_IMAGE, HELPER_LABEL
+from skep.model.logs.logs import LogLine, LogOptions
+from skep.model.restic.restic import HELPER_IMAGE, HELPER_LABEL
 from skep.planner.doctor.mounts import MOUNTS_SCRIPT
 from tests.fakes.container_files import FakeContainerFiles, TaskContainer
 from tests.fakes.data_volumes import FakeDataVolumes

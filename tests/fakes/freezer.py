@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from skep.model.freezes import (
+from skep.model.volume_backups.freezes import (
     FreezeAction,
     FreezeOrder,
     FreezeReport,

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from skep.model.cleaning import HeldImage
-from skep.model.engine import Container, EngineEvent, Network, Volume
+from skep.model.disks.cleaning import HeldImage
+from skep.model.docker.engine import Container, EngineEvent, Network, Volume
 from skep.model.json import JsonObject
 from tests.fakes.kernel import Kernel
 

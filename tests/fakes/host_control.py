@@ -3,13 +3,13 @@
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
-from skep.model.disks import DiskUse
+from skep.model.disks.disks import DiskUse
+from skep.model.doctor.forwarding import Forwarding
 from skep.model.errors import RejectedError, UnavailableError
-from skep.model.firewall import FirewallTable
-from skep.model.forwarding import Forwarding
-from skep.model.freezes import FreezeReport
-from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
+from skep.model.volume_backups.freezes import FreezeReport
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
 from tests.fakes.probes import ROOMY, Condition

@@ -9,11 +9,12 @@ from pathlib import Path
 from typing import Any
 
 from skep.installation.hosts.host import UP_S, LockedError
-from skep.model.disks import BuilderDisk, BuilderSample
+from skep.model.disks.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
-from skep.model.firewall import FirewallTable, HostFirewall
-from skep.model.host_obstacles import HostObstacles
-from skep.model.installation import (
+from skep.model.hosts.firewall import FirewallTable, HostFirewall
+from skep.model.hosts.host_obstacles import HostObstacles
+from skep.model.hosts.swarm_links import SwarmLink
+from skep.model.installation.installation import (
     Database,
     ForeignSkep,
     HostState,
@@ -25,9 +26,8 @@ from skep.model.installation import (
     StoreKind,
     why_not_up,
 )
-from skep.model.kept_logs import LogKeeper
 from skep.model.leadership import LeaderView
-from skep.model.swarm_links import SwarmLink
+from skep.model.logs.kept_logs import LogKeeper
 from skep.settings.installed import AGE_KEY_FILE
 from tests.fakes.probes import ROOMY
 

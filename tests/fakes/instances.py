@@ -5,8 +5,8 @@ import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.model.docker.images import alias, normal
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.images import alias, normal
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life

@@ -15,7 +15,7 @@ from skep.controller.operations.node_engines import NoNodeEndpointError, Replica
 from skep.docker.connection import Connection, Request
 from skep.docker.logs import LogCalls
 from skep.model.errors import NotFoundError, SkepError
-from skep.model.logs import SECOND_NS
+from skep.model.logs.logs import SECOND_NS
 from skep.ports import Clock
 from skep.system.clock import SystemClock
 

@@ -17,8 +17,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from skep.model.disks import DiskUse
-from skep.model.logs import SECOND_NS, LogLine
+from skep.model.disks.disks import DiskUse
+from skep.model.logs.logs import SECOND_NS, LogLine
 from skep.model.unsaved import Listing
 from skep.planner.doctor.mounts import MOUNTS_SCRIPT
 from skep.planner.doctor.requests import DISK_SCRIPT, FLUSH_SCRIPT, LIFE_S, NETWORK_SCRIPT, NODE_SCRIPT

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Self
 
-from skep.model.exec import STDERR, STDOUT, ExecRequest, ExecResult
+from skep.model.docker.exec import STDERR, STDOUT, ExecRequest, ExecResult
 
 
 class EchoProcess:

@@ -12,10 +12,10 @@ from hashlib import sha256
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from skep.model.engine import Volume
-from skep.model.logs import SECOND_NS, LogLine
-from skep.model.restic import HELPER_LABEL, Repository
-from skep.model.runs import RUN_LABEL
+from skep.model.docker.engine import Volume
+from skep.model.logs.logs import SECOND_NS, LogLine
+from skep.model.restic.restic import HELPER_LABEL, Repository
+from skep.model.runs.runs import RUN_LABEL
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE, REPEAT_S
 from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENT_CODE
 from tests.fakes.kernel import Kernel

@@ -8,13 +8,13 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import KILLED_CODE, WANTED_STATES, Container, Service, Task, Volume
+from skep.model.docker.engine import KILLED_CODE, WANTED_STATES, Container, Service, Task, Volume
+from skep.model.docker.images import unaliased
+from skep.model.docker.swarm_errors import MUST_EXIST
+from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
-from skep.model.images import unaliased
 from skep.model.json import JsonObject
-from skep.model.restic import HELPER_LABEL
-from skep.model.swarm_errors import MUST_EXIST
+from skep.model.restic.restic import HELPER_LABEL
 from tests.fakes.databases import role_of
 from tests.fakes.probes import Condition
 from tests.fakes.tasks import (

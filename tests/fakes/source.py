@@ -5,8 +5,8 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack, branch_fault
 from skep.model.errors import Fault, InvalidError, NotFoundError, UnavailableError
+from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError, CommitStack, branch_fault
 from skep.model.spec import StackSpec
 from skep.specs.stack import request_text
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import Position, SwarmDriver
 from skep.system.clock import SystemClock

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.swaps import INCOMING_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
+from skep.model.volume_backups.swaps import INCOMING_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
 from tests.fakes.host import Host
 from tests.fakes.host_control import FakeLogins, System
 from tests.fakes.restic import Content, FakeRestic, writers

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from skep.model.engine import JoinTokens, Node
+from skep.model.docker.engine import JoinTokens, Node
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from skep.model.errors import ConflictError, NotFoundError, RejectedError
 from skep.model.json import JsonObject, list_at, object_at
-from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.model.stacks.stack_objects import ClusterObject, ObjectKind, ObjectRef
 
 if TYPE_CHECKING:
     from tests.fakes.swarm import SimSwarm

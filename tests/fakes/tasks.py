@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from skep.model.engine import Compute, Service, Task
+from skep.model.docker.engine import Compute, Service, Task
 from skep.model.json import JsonObject
-from skep.model.runs import RUN_LABEL
-from skep.model.volumes import PIN_LABEL
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.volumes.volumes import PIN_LABEL
 
 if TYPE_CHECKING:
     from tests.fakes.swarm import SimNode

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from skep.model.urls import PROBE_S, RoutedResponse, UrlCheck, UrlFault, UrlReply
+from skep.model.domains.urls import PROBE_S, RoutedResponse, UrlCheck, UrlFault, UrlReply
 
 
 @dataclass

@@ -13,7 +13,7 @@ import pytest
 from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.infrakit.manager_state import LABEL, LABEL_BYTES_MAX, SwarmGroupStore, SwarmLeadership
 from skep.infrakit.ports import GroupDocument, LeaderStatus
-from skep.model.engine import SwarmLabels
+from skep.model.docker.engine import SwarmLabels
 from skep.model.errors import InvalidError, RefusedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup

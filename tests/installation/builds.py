@@ -9,7 +9,7 @@ from platform import machine
 import pytest
 
 from skep.installation.program import LOCK, PACKAGE, download_command, fetch
-from skep.model.host_platform import Platform
+from skep.model.hosts.host_platform import Platform
 from tests.engines.cache import cached
 
 DEBIAN_13 = Platform((3, 13), machine(), (2, 41))

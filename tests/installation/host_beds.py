@@ -10,7 +10,7 @@ from skep.installation.hosts.host import Host
 from skep.installation.hosts.passphrases import Passphrases
 from skep.installation.hosts.ssh_host import SILENCE_S, SshHost
 from skep.installation.server_settings import read_settings
-from skep.model.installation import Membership, Setup, StoreKind, SwarmState
+from skep.model.installation.installation import Membership, Setup, StoreKind, SwarmState
 from skep.settings.installed import AGE_KEY_FILE
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Ssh

@@ -27,7 +27,7 @@ from skep.installation.builds.bake import Bake
 from skep.installation.folder import Folder
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.specs.endpoints import SshTarget
 from skep.system.logs import log
 from tests.cli.shell import exit_code

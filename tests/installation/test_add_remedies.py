@@ -8,7 +8,7 @@ import pytest
 
 from skep.installation.builds.leaks import leak_refusals
 from skep.installation.stack_files import first_install_faults, read_stacks
-from skep.model.open_ports import open_ports
+from skep.model.stacks.open_ports import open_ports
 from tests.cli.shell import run_skep
 from tests.engines.git import commit
 from tests.installation.projects import DOCKERFILE, DOMAIN, Site, compose

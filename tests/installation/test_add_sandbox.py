@@ -9,7 +9,7 @@ import pytest
 
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.stack_files import sandbox_reader
-from skep.model.passwords import PASSWORD_VARIABLE, password_digest
+from skep.model.domains.passwords import PASSWORD_VARIABLE, password_digest
 from tests.cli.shell import run_skep
 from tests.installation.folders import contents
 from tests.installation.projects import DOMAIN, Site, compose

@@ -8,7 +8,7 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.install.builds import copy_builds
 from skep.installation.builds.bake import Bake
-from skep.model.build_record import BuildRecord
+from skep.model.builds.build_record import BuildRecord
 from skep.model.errors import RejectedError
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place

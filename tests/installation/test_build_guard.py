@@ -6,7 +6,7 @@ import pytest
 
 from skep.cli.install.terminal import Terminal
 from skep.installation.builds.guard import BuildGuard
-from skep.model.disks import DiskUse
+from skep.model.disks.disks import DiskUse
 from skep.model.errors import NoRoomError, RejectedError, SkepError, UnavailableError
 from tests.fakes.installed_host import FakeHosts
 from tests.sim.loop import run

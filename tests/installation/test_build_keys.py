@@ -12,7 +12,7 @@ from skep.installation.builds.leaks import leak_warnings
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import stack_reader
-from skep.model.build_record import decode_records, encode_records, image_of
+from skep.model.builds.build_record import decode_records, encode_records, image_of
 from skep.model.errors import InvalidError
 from skep.planner.backups.database_files import can_read
 from skep.planner.builds import Spread, plan_note

@@ -22,7 +22,7 @@ from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.builds.origins import Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.stack_files import read_records, read_stacks, stack_reader
-from skep.model.build_record import BuildRecord
+from skep.model.builds.build_record import BuildRecord
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.json import value_at
 from skep.model.stack import StackService

@@ -9,9 +9,9 @@ import pytest
 from skep.installation.checkout import PERSON_MAX, person_at
 from skep.installation.folder import Folder, FolderMovedError
 from skep.installation.folder_commit import FolderCommit
-from skep.model.durations import time_text
 from skep.model.errors import RefusedError
-from skep.model.installation import Stamp
+from skep.model.formats.durations import time_text
+from skep.model.installation.installation import Stamp
 from tests.engines.git import commit, git
 from tests.sim.installation.site import A, B, KilledError, Site, installed, machines_file
 from tests.sim.installation.test_deployer import deploy

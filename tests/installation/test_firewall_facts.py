@@ -8,7 +8,7 @@ import pytest
 from skep.installation.hosts.firewall import file_text, host_firewall, swarm_traffic
 from skep.installation.server_settings import read_settings
 from skep.model.errors import InvalidError
-from skep.model.firewall import FirewallOptions, FirewallTable, SwarmTraffic, merged
+from skep.model.hosts.firewall import FirewallOptions, FirewallTable, SwarmTraffic, merged
 from skep.system.nftables import read_table
 from tests.installation.folders import make_folder
 

@@ -8,9 +8,9 @@ import pytest
 
 from skep.installation.hosts.host import LockedError
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
-from skep.model.firewall import FirewallTable, HostFirewall, merged
-from skep.model.installation import Database, HostState, ManagerKey, Membership, Stamp, SwarmState
-from skep.model.kept_logs import LogKeeper
+from skep.model.hosts.firewall import FirewallTable, HostFirewall, merged
+from skep.model.installation.installation import Database, HostState, ManagerKey, Membership, Stamp, SwarmState
+from skep.model.logs.kept_logs import LogKeeper
 from tests.engines.host_systems import BARE_SYSTEMD
 from tests.engines.ssh_hosts import SshHosts
 from tests.installation.host_beds import EXITING, FIRST, INVALID, KEYED, SECOND, SHARED, FakeBed, RealBed, real_bed

@@ -12,8 +12,17 @@ import pytest
 from skep.installation.hosts import facts, scripts
 from skep.installation.hosts.server_access import authorized_in, authorized_lines, ssh_files
 from skep.model.errors import RefusedError
-from skep.model.host_obstacles import HostPort, Listener
-from skep.model.installation import HostState, Login, ManagerKey, Membership, Stamp, SwarmState, keys_of, logins_of
+from skep.model.hosts.host_obstacles import HostPort, Listener
+from skep.model.installation.installation import (
+    HostState,
+    Login,
+    ManagerKey,
+    Membership,
+    Stamp,
+    SwarmState,
+    keys_of,
+    logins_of,
+)
 from skep.planner.installation.survey import platform_of
 from skep.plugins.ssh.scripts import REFUSED_SETTINGS
 

@@ -24,7 +24,7 @@ from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import RefusedError
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.specs.endpoints import SshTarget
 from tests.cli.shell import run_skep
 from tests.fakes.logins import LoginsTo

@@ -12,10 +12,10 @@ from skep.cli.install.source import ignore_warnings
 from skep.cli.stack_reader import load_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.stack_files import read_stacks
-from skep.model.build_record import BuildRecord, encode_records
+from skep.model.builds.build_record import BuildRecord, encode_records
 from skep.model.errors import InvalidError
-from skep.model.paths import path_key
 from skep.model.stack import StackContents
+from skep.model.stacks.paths import path_key
 from skep.planner.volumes.paths import path_notes
 from skep.specs.compose.folder import FolderStack
 from tests.engines.git import commit

@@ -22,7 +22,7 @@ from skep.installation import program
 from skep.installation.package_index import index_source
 from skep.installation.program import build_id, download_command, fetch
 from skep.model.errors import InvalidError, RefusedError, UnavailableError
-from skep.model.host_platform import ARCHITECTURES, Platform
+from skep.model.hosts.host_platform import ARCHITECTURES, Platform
 
 AMD64 = Platform((3, 13), "x86_64", (2, 41))
 LOGIN = "ann:s3cret"

@@ -9,8 +9,8 @@ from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.proxy_update import reaches_sandboxes
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks
+from skep.model.domains.proxy_settings import TRANSPORTS
 from skep.model.json import list_at
-from skep.model.proxy_settings import TRANSPORTS
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.planner.doctor.proxy_lines import missing_lines
 from tests.cli.shell import Result, run_skep

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 import pytest
 
 from skep.model.errors import RefusedError, RejectedError
-from skep.model.installation import ManagerKey, Membership, StoreKind
+from skep.model.installation.installation import ManagerKey, Membership, StoreKind
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.host_systems import WITH_SYSTEMD
 from tests.engines.ssh_hosts import SshHosts

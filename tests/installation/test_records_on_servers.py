@@ -18,10 +18,10 @@ from skep.installation.builds.records import FolderRecords
 from skep.installation.server_settings import has_records_on_servers, read_settings
 from skep.installation.stack_files import read_records, stack_reader
 from skep.installation.surroundings import Preview
-from skep.model.build_record import BuildRecord, image_of
+from skep.model.builds.build_record import BuildRecord, image_of
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.installation.build_records import Purpose
 from tests.engines.git import commit, git
 from tests.installation.folders import contents, make_folder, record_builds_in

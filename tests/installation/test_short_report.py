@@ -19,7 +19,7 @@ from skep.cli.install.short.console import ShortTerminal
 from skep.cli.install.stacks.options import StackOptions
 from skep.installation.builds.builder import is_outdated, keys_digest
 from skep.installation.builds.origins import Source
-from skep.model.build_record import BuildRecord, image_of
+from skep.model.builds.build_record import BuildRecord, image_of
 from skep.model.spec import Key
 from skep.model.state import Deploy
 from tests.engines.git import commit

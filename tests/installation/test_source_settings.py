@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.serialization import (
 
 from skep.cli.install.source import ignore_warnings
 from skep.installation.secrets import Secrets
-from skep.model.commit import Remote
 from skep.model.errors import InvalidError
-from skep.model.source import SourceOptions
+from skep.model.source.commit import Remote
+from skep.model.source.source import SourceOptions
 from skep.settings import load
 from tests.engines.git import commit
 from tests.installation.folders import loaded, make_folder

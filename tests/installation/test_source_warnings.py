@@ -10,7 +10,7 @@ import pytest
 from skep.installation.builds.origins import Source
 from skep.installation.folder_commit import FolderCommit
 from skep.model.errors import RefusedError
-from skep.model.installation import HostState, Stamp
+from skep.model.installation.installation import HostState, Stamp
 from skep.planner.installation.stamps import old_folder_refusal
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place

@@ -16,7 +16,7 @@ from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.errors import InvalidError
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from tests.cli.shell import run_skep

@@ -4,7 +4,7 @@ import pytest
 
 from skep.installation.swarm_links import lost_links, working_links
 from skep.model.errors import RejectedError
-from skep.model.swarm_links import Channel, SwarmLink
+from skep.model.hosts.swarm_links import Channel, SwarmLink
 from tests.fakes.installed_host import FakeHosts
 
 FIRST = "192.0.2.11"

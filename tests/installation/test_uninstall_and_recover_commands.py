@@ -10,8 +10,8 @@ import pytest
 from skep.cli.commands.uninstall import open_work
 from skep.cli.errors import ServerRefusalError
 from skep.cli.main import main
-from skep.model.transfers import Transfer, TransferKind
-from skep.model.views import RecoveryView
+from skep.model.views.views import RecoveryView
+from skep.model.volume_backups.transfers import Transfer, TransferKind
 from skep.planner.installation.recovery import Recovery
 from tests.api.bodies import as_json
 from tests.installation.folders import make_folder

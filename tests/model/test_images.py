@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.images import alias, is_of_tag, normal, repository, same_image
+from skep.model.docker.images import alias, is_of_tag, normal, repository, same_image
 from skep.specs.short_forms import image_fault
 
 DIGEST = "sha256:" + "a" * 64

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.s3_addresses import lacks_bucket, may_have_bucket_in_server
+from skep.model.restic.s3_addresses import lacks_bucket, may_have_bucket_in_server
 
 
 @pytest.mark.parametrize(

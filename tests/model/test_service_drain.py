@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.json import Json
-from skep.model.service_drain import (
+from skep.model.swarm.service_drain import (
     OWN_LABELS,
     excluded_nodes,
     is_settled,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.stop_signals import ContainerProcess, StopTarget, tolerates_second_signal
+from skep.model.swarm.stop_signals import ContainerProcess, StopTarget, tolerates_second_signal
 
 
 @pytest.mark.parametrize(

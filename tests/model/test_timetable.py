@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.timetable import in_words, next_due_s, schedule_fault, timetable, zone_name
-from skep.model.zones import zone_fault
+from skep.model.formats.timetable import in_words, next_due_s, schedule_fault, timetable, zone_name
+from skep.model.formats.zones import zone_fault
 
 
 def at(text: str) -> int:
@@ -138,7 +138,7 @@ def test_a_hint_names_the_zone_that_is_meant_or_none(name: str, meant: str) -> N
 
 
 def test_zones_work_on_a_host_that_has_none() -> None:
-    code = "from skep.model.timetable import next_due_s; print(next_due_s('@daily', 'Asia/Tokyo', 0))"
+    code = "from skep.model.formats.timetable import next_due_s; print(next_due_s('@daily', 'Asia/Tokyo', 0))"
     done = subprocess.run([sys.executable, "-c", code], env={"PYTHONTZPATH": ""}, capture_output=True, check=True)
     assert int(done.stdout) == 15 * 3600
 

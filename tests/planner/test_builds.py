@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.builds import BUILD_PREFIX
-from skep.model.cleaning import HeldImage, Keep, NeededImage
-from skep.model.engine import Service, Task
-from skep.model.images import alias, normal, unaliased
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.disks.cleaning import HeldImage, Keep, NeededImage
+from skep.model.docker.engine import Service, Task
+from skep.model.docker.images import alias, normal, unaliased
 from skep.planner.builds import lacked_build
 from skep.planner.disks.images import decide
 

@@ -3,8 +3,8 @@
 import pytest
 
 from skep.model.errors import RejectedError
-from skep.model.host_networks import ranges
-from skep.model.hosts import HostFacts
+from skep.model.hosts.host_networks import ranges
+from skep.model.hosts.hosts import HostFacts
 from skep.planner.hosts import data_path_of
 
 LAN = "192.168.1.0/24"

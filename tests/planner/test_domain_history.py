@@ -6,11 +6,11 @@ from functools import reduce
 
 import pytest
 
-from skep.model.domain_history import DomainChange, DomainHistory, Outage, Wait
-from skep.model.holds import HoldEnd
-from skep.model.sets import StackTransfer, StackTransferKind
-from skep.model.transfers import Transfer, TransferKind, TransferState
-from skep.model.urls import DomainView, UrlCheck, UrlReply, UrlState
+from skep.model.domains.domain_history import DomainChange, DomainHistory, Outage, Wait
+from skep.model.domains.held_requests import HoldEnd
+from skep.model.domains.urls import DomainView, UrlCheck, UrlReply, UrlState
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferState
 from skep.planner.urls.annotations import of_backups
 from skep.planner.urls.history import (
     KEPT_S,

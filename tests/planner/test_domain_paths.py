@@ -2,8 +2,8 @@
 
 import pytest
 
+from skep.model.domains.urls import UrlReply
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlReply
 from skep.planner.urls.targets import targets_of
 
 PATHS = ("a.test/media", "a.test/media/videos")

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from skep.model.builds import BUILD_PREFIX
-from skep.model.overview import Attention, DiskSummary, ProblemView, Remedy, RootFault, ServiceSummary, Suspect
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.views.overview import Attention, DiskSummary, ProblemView, Remedy, RootFault, ServiceSummary, Suspect
 from skep.planner.alerts.text import text_of, title_of
 from skep.planner.backups.lost_nodes import BRING_BACK, ClusterBackups, advised_node
 from skep.planner.explain.problems import by_urgency

@@ -2,8 +2,16 @@
 
 import pytest
 
-from skep.model.builds import BUILD_PREFIX, is_build
-from skep.model.layers import ARRIVING, Blob, CopiedBuild, CopiedBuilds, CopiedLayer, is_temporary, leaving_repository
+from skep.model.builds.builds import BUILD_PREFIX, is_build
+from skep.model.builds.layers import (
+    ARRIVING,
+    Blob,
+    CopiedBuild,
+    CopiedBuilds,
+    CopiedLayer,
+    is_temporary,
+    leaving_repository,
+)
 from skep.planner.layers import best_base, pruned
 
 

@@ -4,8 +4,8 @@ import pytest
 import yaml
 
 from skep.installation.proxy_stack import proxy_stack
+from skep.model.domains.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT, TLS_TRANSPORT
 from skep.model.json import JsonObject
-from skep.model.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT, TLS_TRANSPORT
 from skep.model.stack import StackContents
 from skep.planner.doctor.hold_lines import missing_hold_lines
 from skep.planner.urls.certificates import CertificateSource, certificate_sources

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.lookups import LookupFailure, Unresolved
+from skep.model.docker.lookups import LookupFailure, Unresolved
 from skep.model.plan import Cause
 from skep.planner.pulls import explain_pull
 from tests.fakes import docker_hub

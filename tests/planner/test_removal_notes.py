@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from skep.model.sets import SavedDump, StackTransferRecord
 from skep.model.spec import Mount
+from skep.model.stack_backups.stack_transfers import SavedDump, StackTransferRecord
 from skep.model.suggest import SiteKind
 from skep.planner.stacks.removal import backup_notes, folder_notes, volume_notes
 

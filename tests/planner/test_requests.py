@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.domain_history import Annotation, AnnotationKind
-from skep.model.domains import domain_at
-from skep.model.requests import RequestFailure, RequestsView
+from skep.model.domains.domain_history import Annotation, AnnotationKind
+from skep.model.domains.domains import domain_at
+from skep.model.domains.requests import RequestFailure, RequestsView
 from skep.planner.requests.counters import Counts, counts_requests, growth, of_domain, parse_counters, through
 from skep.planner.requests.reports import failure_text, release_before, requests_view
 from skep.planner.requests.traffic import Minute, Traffic, judge, with_minute

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.runs import RunState
-from skep.model.timetable import timetable
+from skep.model.formats.timetable import timetable
+from skep.model.runs.runs import RunState
 from skep.planner.schedules import COUNTED_MAX, Cancel, PassOver, Rewind, ScheduleFacts, Start, Step, decide
 
 HOUR, DAY = 3600, 86_400

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.domains.urls import UrlFault, UrlReply
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlFault, UrlReply
 from skep.planner.urls.advice import lagging_advice, serving_advice, way_advice
 from skep.planner.urls.certificates import certificate_sources, failed_order
 from skep.planner.urls.disruptions import Disruption

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.domains.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
 from skep.planner.urls.certificates import FailedOrder, failed_order
 from skep.planner.urls.disruptions import Disruption, may_need
 from skep.planner.urls.listeners import is_reachable, listening_addresses

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.overview import Attention, ProblemView, RootFault, ServiceSummary, Suspect
+from skep.model.views.overview import Attention, ProblemView, RootFault, ServiceSummary, Suspect
 from skep.planner.grouping import Circumstances, grouped
 from skep.planner.stacks.after_rollback import with_ways_out
 

@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, MemberHealth, Membership

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.engine import EngineInfo, Node
+from skep.model.docker.engine import EngineInfo, Node
 from skep.model.machine import InstanceDescription
 from skep.model.state import Health
 from skep.plugins.flavors import swarm_nodes

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.engine import EngineEvent
+from skep.model.docker.engine import EngineEvent
 from skep.plugins.docker.instances import LISTED_S, DockerInstances
 from tests.sim.loop import SimClock, run
 

@@ -8,7 +8,7 @@ from typing import cast
 import pytest
 
 from skep.controller.admission.validation import Validator
-from skep.model.engine import Network
+from skep.model.docker.engine import Network
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
 from skep.plugins.docker.instances import DockerInstances

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.engine import Container, EngineInfo
+from skep.model.docker.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError
 from skep.model.json import JsonObject
 from skep.plugins.docker.containers import Containers, EngineEndpoints

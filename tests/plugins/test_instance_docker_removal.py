@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from skep.model.engine import Container, Network, Volume
+from skep.model.docker.engine import Container, Network, Volume
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.engine import Network
+from skep.model.docker.engine import Network
 from skep.model.errors import BugError, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec

@@ -9,7 +9,7 @@ import pytest
 
 from skep.model.alerts import Outbox, Receiver, ReceiverKind, Topic
 from skep.model.errors import UnavailableError
-from skep.model.installed import Installed, PauseRecord
+from skep.model.installation.installed import Installed, PauseRecord
 from skep.model.leadership import STEADY_S, LeaderView, LeaseLosses
 from skep.planner.alerts.lost_store import next_outbox
 from skep.planner.explain.server_problems import lease_problem

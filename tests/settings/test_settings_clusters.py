@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.engine import StaticCluster, TlsFiles
+from skep.model.docker.engine import StaticCluster, TlsFiles
 from skep.model.errors import InvalidError
 from skep.settings import ClusterTls, Settings, load
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.errors import InvalidError
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.settings import Settings, load
 
 URL, SECRETS = 'url = "rest:http://backups:8000/"', 'secrets = {RESTIC_PASSWORD_FILE = "password"}'

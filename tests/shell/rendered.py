@@ -22,15 +22,15 @@ from skep.docker import node_image
 from skep.installation.hosts import build_watch, engine_socket, link_probe, passphrases, scripts
 from skep.installation.hosts.ssh_host import SshHost
 from skep.model.app_jobs import AppRole
-from skep.model.databases import KNOWN_RECIPES, SERVERS
-from skep.model.downloads import Download
-from skep.model.firewall import FirewallTable
-from skep.model.freezes import FreezeAction, FreezeOrder
-from skep.model.hosts import Install
-from skep.model.installation import Setup, Stamp, StoreKind
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.hosts import Install
+from skep.model.installation.installation import Setup, Stamp, StoreKind
 from skep.model.leadership import LeaderView
 from skep.model.stack import ServiceOptions
-from skep.model.swaps import SwapAction, SwappedVolume
+from skep.model.stack_backups.downloads import Download
+from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder
+from skep.model.volume_backups.swaps import SwapAction, SwappedVolume
 from skep.planner.backups import restic_batches, restic_requests
 from skep.planner.doctor import mounts
 from skep.planner.doctor import requests as doctor

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from skep.model.state import Life
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from tests.sim.scenario import Document, size_of
 from tests.sim.world import World
 

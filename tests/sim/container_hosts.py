@@ -10,10 +10,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from skep.model.engine import Container, EngineEvent
+from skep.model.docker.engine import Container, EngineEvent
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.restic import HELPER_LABEL
+from skep.model.restic.restic import HELPER_LABEL
 from tests.fakes.engine import FakeEngine
 from tests.fakes.host import FakeContainer, Host
 

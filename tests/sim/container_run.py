@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
-from skep.model.engine import Container, StaticCluster
+from skep.model.docker.engine import Container, StaticCluster
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.state import Record
 from skep.store.documents import decode

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from math import ceil
 
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from tests.sim.container_hosts import ACTIVE, AloneHost
 from tests.sim.world import World
 

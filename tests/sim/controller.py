@@ -18,13 +18,13 @@ from skep.controller.installation.servers import AskServer
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.operations.logs.kept import KeptLogs
 from skep.model.alerts import Receiver
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import StaleTermError
-from skep.model.installed import Installed
+from skep.model.installation.installed import Installed
 from skep.model.leadership import Host
-from skep.model.restic import Repository
-from skep.model.source import SourceOptions
-from skep.model.views import Caller, KeyView
+from skep.model.restic.restic import Repository
+from skep.model.source.source import SourceOptions
+from skep.model.views.views import Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor

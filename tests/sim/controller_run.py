@@ -8,7 +8,7 @@ from functools import partial
 
 from skep.model.plan import REMOVALS, NoteKind
 from skep.model.state import Record
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.store.documents import decode
 from tests.fakes.instances import Machine
 from tests.fakes.kernel import Faults

@@ -3,10 +3,10 @@
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from skep.model.overview import ProblemView
 from skep.model.spec import Key
-from skep.model.views import Caller
-from skep.model.volumes import pins_of, volumes_on
+from skep.model.views.overview import ProblemView
+from skep.model.views.views import Caller
+from skep.model.volumes.volumes import pins_of, volumes_on
 from skep.planner.volumes.sites import pin_to
 from tests.fakes.engine import FakeEngine
 from tests.fakes.swarm import SimNode

@@ -8,8 +8,8 @@ from typing import Any
 import yaml
 
 from skep.installation.proxy_stack import proxy_stack
-from skep.model.engine import Task
-from skep.model.images import unaliased
+from skep.model.docker.engine import Task
+from skep.model.docker.images import unaliased
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation
 

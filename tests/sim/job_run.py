@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 
 from skep.controller.control_plane import ControlPlane
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from tests.sim.arrival import in_short
 from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import ContainerScenario, count_of

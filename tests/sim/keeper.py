@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX

@@ -13,9 +13,9 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.render.service_spec import STATE_LABEL
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Versioned

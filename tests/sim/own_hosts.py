@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 
 from skep.model.errors import SkepError, UnavailableError
-from skep.model.hosts import HostFacts, HostSpec
+from skep.model.hosts.hosts import HostFacts, HostSpec
 from skep.model.json import RawJson
-from skep.model.views import ApplyOptions, Caller, ChangeView, PlanView
+from skep.model.views.views import ApplyOptions, Caller, ChangeView, PlanView
 from skep.plugins.ssh.instances import SshInstances
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults

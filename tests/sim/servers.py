@@ -18,7 +18,7 @@ from skep.controller.leadership.election import Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.controller.loop.wakeups import Wakeups
 from skep.model.alerts import Receiver
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import ConflictError, StaleTermError, UnavailableError
 from skep.model.leadership import Candidate, Host
 from skep.model.machine import InstanceDescription, InstanceSpec

@@ -6,10 +6,10 @@ from dataclasses import replace
 from typing import Any
 
 from skep.controller.control_plane import ControlPlane
-from skep.model.engine import WANTED_STATES
+from skep.model.docker.engine import WANTED_STATES
 from skep.model.spec import StackSpec
-from skep.model.stack_objects import ObjectKind
-from skep.model.views import ApplyOptions, Caller, PlanView, StackPlanView
+from skep.model.stacks.stack_objects import ObjectKind
+from skep.model.views.views import ApplyOptions, Caller, PlanView, StackPlanView
 from skep.planner.render.service_spec import Names
 from skep.planner.render.stack_service import with_ids
 from skep.planner.stacks.objects import data_of

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from random import Random
 
-from skep.model.lookups import LookupFailure
+from skep.model.docker.lookups import LookupFailure
 from skep.ports import Clock
 from tests.fakes.databases import FakeDatabases
 from tests.fakes.engine import FakeEngine, FakeEngines

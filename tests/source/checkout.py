@@ -8,7 +8,7 @@ from typing import Any
 
 import trustme
 
-from skep.model.commit import Remote
+from skep.model.source.commit import Remote
 from skep.source.git_source import GitSource
 from tests.engines.git_http import PASSWORD, USERNAME, git_http
 from tests.engines.sshd import sshd

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from skep.model.commit import CommitRefusedError
 from skep.model.errors import UnavailableError
+from skep.model.source.commit import CommitRefusedError
 from skep.source import git_program, git_source
 from skep.source.git_source import GitSource
 from skep.system.http_client import KIB, MIB

@@ -7,11 +7,11 @@ import pytest
 
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.stack_files import read_stacks, setup_of
-from skep.model.build_record import BuildRecord, encode_records
-from skep.model.commit import Commit, CommitRefusedError
+from skep.model.builds.build_record import BuildRecord, encode_records
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
 from skep.model.errors import Fault, UnavailableError
 from skep.model.folder import FORMAT, MARKER_FILE
+from skep.model.source.commit import Commit, CommitRefusedError
 from skep.source.git_program import GitError
 from skep.source.git_source import LINE_MAX, GitSource
 from skep.specs.compose.reader import read_stack

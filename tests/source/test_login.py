@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from skep.model.commit import Remote
 from skep.model.errors import UnavailableError
+from skep.model.source.commit import Remote
 from skep.source import login
 from skep.source.git_source import GitSource
 from tests.conditions import until

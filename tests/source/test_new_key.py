@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.commit import CommitRefusedError
+from skep.model.source.commit import CommitRefusedError
 from skep.source.git_source import GitSource
 from tests.engines.git import commit
 from tests.engines.git_http import GitHttp

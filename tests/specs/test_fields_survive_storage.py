@@ -15,9 +15,9 @@ import pytest
 import trustme
 
 from skep.model.defaults import DEFAULTS, Defaults
+from skep.model.domains.passwords import password_digest
 from skep.model.json import JsonObject, RawJson
 from skep.model.maintenance import MaintenancePolicy, Work
-from skep.model.passwords import password_digest
 from skep.model.spec import (
     Device,
     ExtraHost,

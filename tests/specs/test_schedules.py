@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import ServiceOptions
 from skep.planner.render.docker_limits import faults_on

@@ -14,7 +14,7 @@ import pytest
 from skep.controller.leadership.election import Election
 from skep.controller.leadership.term import Term
 from skep.docker.tls import tls_context
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.model.leadership import Candidate
 from skep.store.etcd import EtcdDriver

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.logs import LogLine
-from skep.model.restic import BatchPlace
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import BatchPlace
 from skep.planner.backups import restic_batches
 from skep.planner.backups.restic_batches import BATCH_SCRIPT, SLOT_KIB, SLOTS_MAX, SLOTS_MIN, BatchEntry
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.kept_logs import GapCause, KeptGap, KeptQuery, LogIndex
-from skep.model.logs import SECOND_NS, LogOptions
+from skep.model.logs.kept_logs import GapCause, KeptGap, KeptQuery, LogIndex
+from skep.model.logs.logs import SECOND_NS, LogOptions
 from skep.system.kept_logs import keeper as keeper_module
 from skep.system.kept_logs import search
 from skep.system.kept_logs.keeper import Keeper

@@ -20,7 +20,7 @@ from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets, previous_files
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_records, read_stacks
-from skep.model.build_record import BuildRecord, encode_records
+from skep.model.builds.build_record import BuildRecord, encode_records
 from skep.model.folder import BUILDS_FILE, GENERATED_FILE
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget

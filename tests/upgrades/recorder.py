@@ -18,7 +18,7 @@ from typing import Any
 import apsw
 
 from skep.docker.node_image import RESTIC_IMAGE
-from skep.model.upkeep import UpkeepRecord
+from skep.model.restic.upkeep import UpkeepRecord
 from skep.planner.render.service_spec import FORMAT
 from skep.store.documents import UPKEEP_PATH, decode
 from tests.e2e.machine import ask

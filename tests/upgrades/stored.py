@@ -21,34 +21,34 @@ from skep.controller.operations.logs.keepers import LOG_NODES_PATH
 from skep.controller.repository.records import RESTORED_PATH
 from skep.controller.repository.site_pause import _SITE
 from skep.model.alerts import Outbox
-from skep.model.build_views import KnownBuilds
-from skep.model.doctor import CheckupRecord
-from skep.model.domain_history import DomainHistory, HistoryCheckpoint
-from skep.model.firewall import FirewallTable
-from skep.model.hosts import HostRecord
-from skep.model.installation import Login, Stamp
-from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
-from skep.model.kept_logs import LogNodes
-from skep.model.layers import CopiedBuilds
+from skep.model.builds.build_views import KnownBuilds
+from skep.model.builds.layers import CopiedBuilds
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.builds.stack_records import StackRecords
+from skep.model.disks.memory_kills import ClusterKills
+from skep.model.doctor.doctor import CheckupRecord
+from skep.model.domains.domain_history import DomainHistory, HistoryCheckpoint
+from skep.model.domains.requests import RequestFailure
+from skep.model.domains.urls import UrlRecord
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.hosts import HostRecord
+from skep.model.installation.installation import Login, Stamp
+from skep.model.installation.installed import ExpectedServers, PauseRecord, RepositoryAccess
+from skep.model.installation.rebuild import Rebuild
 from skep.model.leadership import Home
+from skep.model.logs.kept_logs import LogNodes
 from skep.model.maintenance import Maintenance
-from skep.model.memory_kills import ClusterKills
-from skep.model.nodes import DataDrain
-from skep.model.rebuild import Rebuild
-from skep.model.requests import RequestFailure
-from skep.model.runs import StoredRuns
-from skep.model.saved_builds import BuildBackupRecord
-from skep.model.schedules import ScheduleStart
-from skep.model.sets import StoredStackTransfers
-from skep.model.source import SourceRecord
+from skep.model.restic.upkeep import UpkeepRecord
+from skep.model.runs.runs import StoredRuns
+from skep.model.runs.schedules import ScheduleStart
+from skep.model.source.source import SourceRecord
 from skep.model.spec import Key, Kind
-from skep.model.stack_records import StackRecords
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
 from skep.model.state import AdoptedContainers, ClusterState, Event, Record
-from skep.model.transfers import StoredTransfers
+from skep.model.swarm.nodes import DataDrain
 from skep.model.unsaved import UnsavedRecord
-from skep.model.upkeep import UpkeepRecord
-from skep.model.urls import UrlRecord
-from skep.model.volumes import Pin
+from skep.model.volume_backups.transfers import StoredTransfers
+from skep.model.volumes.volumes import Pin
 from skep.planner.backups.restic_tags import listing_of
 from skep.store import documents
 from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT

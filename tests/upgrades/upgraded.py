@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from skep.docker.engine import DockerEngine
-from skep.model.saved_builds import BuildBackupRecord
+from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.ports import Store
 from skep.store.copy import documents_of
 from skep.store.documents import BUILD_BACKUPS_PATH, decode, encode

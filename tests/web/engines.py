@@ -4,9 +4,9 @@ from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.operations.node_engines import Replica
-from skep.model.engine import Compute, Container, Node, Task, UseCounters
-from skep.model.exec import ExecRequest
-from skep.model.logs import SECOND_NS, LogLine, LogOptions
+from skep.model.docker.engine import Compute, Container, Node, Task, UseCounters
+from skep.model.docker.exec import ExecRequest
+from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions
 from tests.fakes.engine_calls import Filters
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
 from tests.fakes.process import EchoProcess

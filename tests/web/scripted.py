@@ -12,10 +12,10 @@ from unittest.mock import AsyncMock
 from playwright.sync_api import Page
 
 from skep.controller.status.overview.feed import LISTS, Feed
-from skep.model.domain_history import DomainHistoryView
-from skep.model.installed import Installed
-from skep.model.overview import Overview
+from skep.model.domains.domain_history import DomainHistoryView
+from skep.model.installation.installed import Installed
 from skep.model.state import Event
+from skep.model.views.overview import Overview
 from tests.api.front_double import INFO, FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.top.overviews import EVENTS, NOW_S

@@ -23,9 +23,9 @@ from skep.api.access import Role
 from skep.api.app import create_api
 from skep.api.listeners.web_server import WebServer
 from skep.controller.control_plane import ControlPlane
-from skep.model.overview import NodeSummary, Overview
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import Caller, KeyView, RevisionView
+from skep.model.views.overview import NodeSummary, Overview
+from skep.model.views.views import Caller, KeyView, RevisionView
 from tests.api.whole import WholeFront
 from tests.fakes.kernel import Timings
 from tests.sim import stack_files

@@ -8,7 +8,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from skep.api.access import Role
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import WEB, Site

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim import stack_files
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks

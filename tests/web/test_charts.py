@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
-from skep.model.charts import STEP_S, Chart, ChartsView, Quantity
-from skep.model.domain_history import Annotation, AnnotationKind, DomainHistoryView
-from skep.model.requests import RequestsView
+from skep.model.domains.domain_history import Annotation, AnnotationKind, DomainHistoryView
+from skep.model.domains.requests import RequestsView
+from skep.model.views.charts import STEP_S, Chart, ChartsView, Quantity
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
 

@@ -8,7 +8,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from skep.api.access import Role
 from skep.model.backup_policy import StackPolicy
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site

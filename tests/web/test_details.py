@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from skep.model.engine import NO_COMPUTE
-from skep.model.overview import ReplicaState
+from skep.model.docker.engine import NO_COMPUTE
+from skep.model.views.overview import ReplicaState
 from tests.cli.top.overviews import healthy
 from tests.sim import stack_files
 from tests.sim.controller import workload

@@ -7,9 +7,16 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from skep.model.builds import BUILD_PREFIX, readable
-from skep.model.domain_history import Annotation, AnnotationKind, DomainChange, DomainHistory, DomainHistoryView, Wait
-from skep.model.urls import DomainView, UrlState
+from skep.model.builds.builds import BUILD_PREFIX, readable
+from skep.model.domains.domain_history import (
+    Annotation,
+    AnnotationKind,
+    DomainChange,
+    DomainHistory,
+    DomainHistoryView,
+    Wait,
+)
+from skep.model.domains.urls import DomainView, UrlState
 from skep.planner.explain.server_problems import pause_problem
 from skep.planner.urls.history import outages
 from tests.cli.top.domains import ADVICE, advised, answering, misdirected, with_domains

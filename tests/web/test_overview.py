@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.overview import Attention, NodeState, Overview, ReplicaState
+from skep.model.views.views import Caller
 from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, UNMANAGED, healthy, measured, node, troubled
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from skep.controller.status.overview.feed import LISTS
-from skep.model.overview import (
+from skep.model.views.overview import (
     Attention,
     ClusterSummary,
     GroupSummary,

@@ -3,8 +3,8 @@
 import pytest
 from playwright.sync_api import Page, expect
 
-from skep.model.sets import StackTransferKind, StackTransferRequest
-from skep.model.views import Caller
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.views.views import Caller
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
 from tests.web.test_transfers import open_shop

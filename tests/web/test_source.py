@@ -4,7 +4,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
-from skep.model.installed import ExpectedServers
+from skep.model.installation.installed import ExpectedServers
 from tests.sim import stack_files
 from tests.sim.source.followed import add_source
 from tests.web.looks import assert_usable_in_all_looks

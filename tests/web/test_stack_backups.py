@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site

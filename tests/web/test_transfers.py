@@ -6,8 +6,8 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from tests.fakes.restic import REPOSITORY, Content
 from tests.sim import stack_files
 from tests.web.browser import ConsoleErrors

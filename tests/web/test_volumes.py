@@ -3,7 +3,7 @@
 import pytest
 from playwright.sync_api import Page, expect
 
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.volume_views import VolumeRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site

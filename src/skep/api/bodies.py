@@ -12,8 +12,8 @@ from pydantic import BeforeValidator, Field
 from skep.api.cluster_names import ClusterName
 from skep.api.schemas import Body
 from skep.model.errors import Fault, InvalidError
-from skep.model.risks import FolderVolumes, Road, Sender, SentBuilds
-from skep.model.volumes import VolumeUse
+from skep.model.stacks.risks import FolderVolumes, Road, Sender, SentBuilds
+from skep.model.volumes.volumes import VolumeUse
 from skep.specs.validation import COUNT_MAX
 
 FILES_MAX = 1_000

@@ -7,7 +7,7 @@ from itertools import compress
 
 from skep.api.schemas import response_schema
 from skep.model.spec import Kind
-from skep.model.views import KeyView, ListedViews
+from skep.model.views.views import KeyView, ListedViews
 
 SERIALISED_AT_ONCE = 50
 """Views that are serialised before yielding to the event loop: a few milliseconds of work."""

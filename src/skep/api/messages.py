@@ -13,13 +13,13 @@ from typing import Any, Literal, get_args
 from pydantic.json_schema import models_json_schema
 
 from skep.api.schemas import SCHEMAS_PATH, response_schema
-from skep.model.downloads import Download
-from skep.model.exec import ExecTarget
-from skep.model.forward import ForwardTarget
+from skep.model.docker.exec import ExecTarget
 from skep.model.json import JsonObject
-from skep.model.logs import LogSource, LogWarning
-from skep.model.overview import Overview, OverviewChange
+from skep.model.logs.logs import LogSource, LogWarning
+from skep.model.stack_backups.downloads import Download
 from skep.model.state import Event
+from skep.model.swarm.forward import ForwardTarget
+from skep.model.views.overview import Overview, OverviewChange
 
 # --- Server-sent events
 

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 from fastapi import Request
 
 from skep.model.person import PERSON_HEADER, person_in
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 
 T = TypeVar("T")
 

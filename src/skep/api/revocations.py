@@ -19,7 +19,7 @@ from skep.api.access import Credential
 from skep.api.error_body import Problem, problem_response
 from skep.api.errors import unauthorized
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.installed import Installed
+from skep.model.installation.installed import Installed
 from skep.model.phrases import ask_for_link
 from skep.ports import Store
 

@@ -15,9 +15,9 @@ from skep.installation.projects.existing import Existing
 from skep.installation.projects.update import Update
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
-from skep.model.durations import duration_text
 from skep.model.errors import Fault
 from skep.model.folder import GENERATED_FILE
+from skep.model.formats.durations import duration_text
 from skep.model.user_text import printable
 from skep.specs.compose.bodies import is_external
 from skep.specs.compose.reader import Stack

@@ -13,10 +13,10 @@ from skep.installation.proxy_update import reaches_sandboxes
 from skep.installation.sandbox_draft import SandboxDraft, new_password
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import sandbox_names, stack_reader
-from skep.model.domains import has_path, split_domain
+from skep.model.domains.domains import has_path, split_domain
+from skep.model.domains.passwords import LOGIN_USER, PASSWORD_VARIABLE
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_SECRET, SECRETS, STACK_FILE_NAMES
-from skep.model.passwords import LOGIN_USER, PASSWORD_VARIABLE
 from skep.planner.sandboxes.addresses import host_names
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack

@@ -7,8 +7,8 @@ from urllib.parse import urlencode
 from skep.cli import responses
 from skep.cli.api_requests import quoted
 from skep.cli.client import Client
-from skep.model.build_record import BuildRecord
-from skep.model.stack_records import NamedRecord, StackRecordsView
+from skep.model.builds.build_record import BuildRecord
+from skep.model.builds.stack_records import NamedRecord, StackRecordsView
 from skep.specs.compose.folder import FolderStack
 
 _PATH = "/v1/build-records"

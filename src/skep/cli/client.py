@@ -22,7 +22,7 @@ from skep.cli.errors import (
 )
 from skep.cli.output import age
 from skep.cli.responses import Problem
-from skep.model.durations import is_decimal
+from skep.model.formats.durations import is_decimal
 from skep.model.person import person_headers
 from skep.system import server_socket
 from skep.system.blocking_http import Request, Response, ResponseError, exchange

@@ -20,7 +20,7 @@ from skep.cli.responses import (
     UrlView,
     Wait,
 )
-from skep.model.durations import age_limit_text, age_text
+from skep.model.formats.durations import age_limit_text, age_text
 
 RESULTS = {
     "failing": "does not answer",

@@ -15,8 +15,8 @@ from tempfile import TemporaryDirectory
 from typing import IO
 
 from skep.cli.errors import CommandError
-from skep.model.downloads import JOURNAL_SUFFIXES, Inventory
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
+from skep.model.stack_backups.downloads import JOURNAL_SUFFIXES, Inventory
 from skep.specs.compose.paths import SQLITE
 
 CHUNK_BYTES = 64 * 1024

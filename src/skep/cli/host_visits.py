@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from skep.cli.ssh_client import LOGIN_S, login_command, needs_answer
 from skep.cli.terminal_echo import TerminalEcho
-from skep.model.host_networks import own_addresses
+from skep.model.hosts.host_networks import own_addresses
 from skep.specs.endpoints import SshTarget
 from skep.specs.ssh_hosts import address_fault
 

@@ -10,7 +10,7 @@ from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_records_on_servers
 from skep.installation.stack_files import read_records
-from skep.model.build_record import Records
+from skep.model.builds.build_record import Records
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import BUILDS_FILE
 from skep.planner.installation.build_records import Purpose, chosen_builds, with_file

@@ -9,8 +9,8 @@ from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
 from skep.installation.stack_files import read_records, sandbox_names, sandbox_reader, stack_reader
+from skep.model.builds.stack_records import by_name
 from skep.model.errors import SkepError
-from skep.model.stack_records import by_name
 
 
 def warn_of_pending_changes(client: Client, path: str) -> None:

@@ -9,8 +9,8 @@ import click
 
 from skep.cli.responses import Event
 from skep.cli.values import is_day, is_time_of_day, parse_moment_ns
-from skep.model.durations import is_decimal
-from skep.model.logs import SECOND_NS
+from skep.model.formats.durations import is_decimal
+from skep.model.logs.logs import SECOND_NS
 
 _HALF_DAY_NS = 12 * 3600 * SECOND_NS
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from skep.cli.output import Table, moment
 from skep.cli.responses import ChangeView, PlanView, ScheduleView, ServicePlanView
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 
 def jobs(found: Sequence[ScheduleView]) -> Table:

@@ -4,7 +4,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from skep.model.folder import STACKS
-from skep.model.risks import FolderVolumes, Road, Sender
+from skep.model.stacks.risks import FolderVolumes, Road, Sender
 
 
 def sender_body(sender: Sender) -> dict[str, object]:

@@ -7,7 +7,7 @@ from skep.cli.changes import details
 from skep.cli.output import INDENT, age, plain, remark_line, remark_lines, remarks_of, show_whole
 from skep.cli.responses import CommitInfo, SourcePlanView, SourceView
 from skep.cli.source_tables import short, stack_table, state_text
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 from skep.model.remarks import Severity
 
 

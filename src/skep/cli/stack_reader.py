@@ -15,7 +15,7 @@ from skep.cli.stack_files import DEFAULT_NAMES, StackFlags, is_stack_file
 from skep.installation.hidden_code import with_hidden_code_warnings
 from skep.installation.marker import find_marker
 from skep.installation.selection import selected_marker
-from skep.model.build_record import Records
+from skep.model.builds.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import STACKS

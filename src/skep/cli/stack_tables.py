@@ -22,7 +22,7 @@ from skep.cli.responses import (
 )
 from skep.cli.schedule_tables import planned_run
 from skep.cli.tables import service_state
-from skep.model.builds import readable
+from skep.model.builds.builds import readable
 
 # --- Plans
 

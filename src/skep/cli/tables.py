@@ -21,7 +21,7 @@ from skep.cli.responses import (
     UrlView,
 )
 from skep.cli.schedule_tables import schedule_facts
-from skep.model.builds import readable
+from skep.model.builds.builds import readable
 from skep.model.phrases import LEADER, LIVES_ELSEWHERE, WAITS, blamed_service, cause_of_wait, hides_count
 
 Row = TypeVar("Row")

@@ -15,7 +15,7 @@ from skep.cli.polling import reject_stale
 from skep.cli.question import ask, can_ask
 from skep.cli.transfer_wait import SomeTransfer, is_of_volume, subject, title, transfer_path, until_ended
 from skep.cli.volume_tables import AnyPlan, AnyTransfer, freeze_text, plan_lines, progress_text, when
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 SomePlan = TypeVar("SomePlan", bound=AnyPlan)
 

@@ -13,7 +13,7 @@ from skep.cli.polling import poll, wait_ended
 from skep.cli.responses import StackTransfer, StackTransferPlanView, Transfer, TransferPlanView
 from skep.cli.volume_tables import AnyPlan, AnyTransfer, percent, progress_text
 from skep.cli.wait import LiveProgress, ProgressDisplay, open_progress
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 SomeTransfer = TypeVar("SomeTransfer", bound=AnyTransfer)
 

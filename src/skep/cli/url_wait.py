@@ -13,8 +13,8 @@ from skep.cli.domain_lines import domains_of
 from skep.cli.output import plain
 from skep.cli.responses import DomainView, KeyView, UrlView
 from skep.cli.tables import url_text
-from skep.model.durations import duration_text
-from skep.model.urls import ANSWER_S
+from skep.model.domains.urls import ANSWER_S
+from skep.model.formats.durations import duration_text
 
 CERTIFICATE_S = 60.0
 """The longest wait for certificates that the proxies are ordering."""

@@ -6,9 +6,9 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
-from skep.model.durations import UNITS_S, is_decimal, parse_duration
-from skep.model.forward import PORT_MAX
-from skep.model.logs import SECOND_NS
+from skep.model.formats.durations import UNITS_S, is_decimal, parse_duration
+from skep.model.logs.logs import SECOND_NS
+from skep.model.swarm.forward import PORT_MAX
 
 _DAYS_AGO = {"today": 0, "yesterday": 1}
 _DAY = r"today|yesterday|\d{4}-\d\d-\d\d"

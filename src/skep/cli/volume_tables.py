@@ -22,9 +22,9 @@ from skep.cli.responses import (
     VolumeChangeView,
     VolumeView,
 )
-from skep.model.databases import Contents, contents_text
-from skep.model.durations import duration_text
-from skep.model.sizes import size_text
+from skep.model.databases.databases import Contents, contents_text
+from skep.model.formats.durations import duration_text
+from skep.model.formats.sizes import size_text
 
 AnyTransfer: TypeAlias = Transfer | StackTransfer
 """A transfer of a volume or of a stack."""

@@ -36,7 +36,7 @@ from skep.cli.tables import (
 from skep.cli.url_wait import UrlWait
 from skep.cli.watched import is_watched, watch_note
 from skep.model import suggest
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 # --- Progress display
 

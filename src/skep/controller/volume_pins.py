@@ -1,8 +1,8 @@
 """Stores on which node each local volume of a Swarm lives, and keeps the nodes' labels in step with that.
 
 A *pin* is a label on the volume's node, and a constraint on that label in each service that mounts the volume
-(`model/volumes.py`). Without it, Swarm could start a database on another node, with an empty volume. `planner/volumes/`
-decides.
+(`model/volumes/volumes.py`). Without it, Swarm could start a database on another node, with an empty volume.
+`planner/volumes/` decides.
 
 A workload's reconcile calls `Pins.plan`, which changes nothing, and then `Pins.carry_out`, before it sends the service.
 Commands and transfers move a pin with `Pins.change`.
@@ -22,10 +22,9 @@ from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of
 from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads
-from skep.model import service_stop
 from skep.model.backup_policy import BackupPolicy, StackPolicy
-from skep.model.copy_marks import Mark, labels_with, marks_on
-from skep.model.engine import Node, Service, Volume
+from skep.model.docker.engine import Node, Service, Volume
+from skep.model.domains.held_requests import without_carriers
 from skep.model.errors import (
     ConflictError,
     DeniedError,
@@ -35,13 +34,14 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.holds import without_carriers
 from skep.model.json import JsonObject, value_at
-from skep.model.paths import path_volumes
-from skep.model.restic import HELPER_LABEL
+from skep.model.restic.restic import HELPER_LABEL
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.stacks.paths import path_volumes
 from skep.model.state import VolumeTrouble
-from skep.model.volumes import (
+from skep.model.swarm import service_stop
+from skep.model.volumes.copy_marks import Mark, labels_with, marks_on
+from skep.model.volumes.volumes import (
     CLOSED,
     PIN_LABEL,
     PINNED,

@@ -17,7 +17,7 @@ import msgspec
 from skep.docker.archives import END, ArchiveReader, Entry
 from skep.docker.connection import LIST_BYTES_MAX, Connection
 from skep.docker.data_volumes import MOUNT, create_helper, volume_root
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.unsaved import SQLITE_COMPANIONS, SQLITE_HEADER, FillPart, ListedFile, Listing
 from skep.piping import pipe

@@ -18,7 +18,7 @@ from weakref import WeakValueDictionary
 from msgspec import Struct
 
 from skep.docker.connection import ACT_TIMEOUT_S, OBJECT_BYTES_MAX, Connection, Request
-from skep.model.engine import DataVolume
+from skep.model.docker.engine import DataVolume
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.json import JsonObject
 from skep.ports import Engine

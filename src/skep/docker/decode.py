@@ -1,4 +1,4 @@
-"""Decodes the Engine API's responses into the types of model/engine.py or into errors, without I/O.
+"""Decodes the Engine API's responses into the types of model/docker/engine.py or into errors, without I/O.
 
 A `Struct` declares the fields of a response that skep uses, and a `read_*` function converts it. A `*_kind`
 function selects the error class for a failed request. *Classic* Swarm is the standalone one that preceded Swarm mode.
@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from msgspec import Raw, Struct, field, json
 
-from skep.model.engine import (
+from skep.model.docker.engine import (
     Compute,
     Container,
     EngineEvent,
@@ -31,6 +31,7 @@ from skep.model.engine import (
     VolumeUse,
     platform,
 )
+from skep.model.docker.swarm_errors import MANAGER_FAULTS
 from skep.model.errors import (
     ConflictError,
     NoImageError,
@@ -44,9 +45,8 @@ from skep.model.errors import (
 )
 from skep.model.json import JsonObject, value_at
 from skep.model.phrases import failed_on
-from skep.model.runs import RUN_LABEL
-from skep.model.stop_signals import ContainerProcess, StopTarget
-from skep.model.swarm_errors import MANAGER_FAULTS
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.swarm.stop_signals import ContainerProcess, StopTarget
 from skep.model.text_cache import cache_recent
 from skep.specs.hidden_values import HiddenValues, values_of_service
 

@@ -24,7 +24,7 @@ from skep.docker.raw_stream import RawStream, TlsStream
 from skep.docker.tls import RenewingContext, hung_up_fault, tls_context, tls_fault
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.docker.tunnels import ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
-from skep.model.engine import EngineInfo, TlsFiles
+from skep.model.docker.engine import EngineInfo, TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine, Fence, no_fence
 from skep.specs.endpoints import endpoint_fault, without_password

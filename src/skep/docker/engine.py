@@ -48,8 +48,9 @@ from skep.docker.logs import LogCalls
 from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
-from skep.model.builds import is_build
-from skep.model.engine import (
+from skep.model.builds.builds import is_build
+from skep.model.builds.layers import Blob
+from skep.model.docker.engine import (
     Compute,
     Container,
     ContainerOrigin,
@@ -64,12 +65,11 @@ from skep.model.engine import (
     UseCounters,
     Volume,
 )
+from skep.model.docker.exec import ExecRequest
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
-from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject, object_at
-from skep.model.layers import Blob
 from skep.model.state import Role
-from skep.model.stop_signals import StopTarget
+from skep.model.swarm.stop_signals import StopTarget
 from skep.ports import ContainerFileAccess, DataVolumes
 from skep.specs.endpoints import ssh_target
 from skep.system.http_client import MIB

@@ -11,8 +11,8 @@ import msgspec
 from skep.docker.connection import Connection, Lane
 from skep.docker.logs import FRAME_HEADER
 from skep.docker.raw_stream import RawStream
+from skep.model.docker.exec import CANNOT_RUN, KILLED, NOT_FOUND, STDERR, STDOUT, ExecRequest, ExecResult
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
-from skep.model.exec import CANNOT_RUN, KILLED, NOT_FOUND, STDERR, STDOUT, ExecRequest, ExecResult
 from skep.model.json import JsonObject
 
 CTRL_D = b"\x04"

@@ -18,8 +18,8 @@ from importlib.resources import files
 import msgspec
 
 from skep.docker.push_receiver import ENGINE_DISK_FULL, LOOPBACK, SILENCE_S, Order
+from skep.model.builds.layers import Blob, leaving_repository
 from skep.model.errors import NoRoomError, SkepError, StaleTermError, UnavailableError, shortened
-from skep.model.layers import Blob, leaving_repository
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Session, Ssh
 from skep.system.ssh.streams import BEGIN, CHUNK_BYTES, skip_login

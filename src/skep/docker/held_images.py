@@ -7,9 +7,9 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from skep.docker.connection import Connection, Lane
-from skep.model.cleaning import HeldImage
+from skep.model.disks.cleaning import HeldImage
+from skep.model.docker.swarm_errors import is_out_of_space
 from skep.model.errors import ConflictError, NotFoundError, SkepError, UnavailableError
-from skep.model.swarm_errors import is_out_of_space
 
 PRUNE_TIMEOUT_S = 600.0
 """The engine responds only once it has deleted all files, and a cache may have millions."""

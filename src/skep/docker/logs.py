@@ -10,7 +10,7 @@ from urllib.parse import quote
 from skep.docker.connection import Connection, Request
 from skep.docker.decode import answer_kind
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError, shortened
-from skep.model.logs import SECOND_NS, LogLine, LogOptions
+from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions
 from skep.system.http_client import MIB
 
 LINE_BYTES_MAX = MIB

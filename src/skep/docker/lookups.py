@@ -10,13 +10,13 @@ from urllib.parse import quote
 from skep.docker import decode
 from skep.docker.connection import Connection, Lane, refusal_of
 from skep.docker.registry_auth import Credentials
-from skep.model.builds import is_build
-from skep.model.engine import Image, PinnedImage, platform
+from skep.model.builds.builds import is_build
+from skep.model.docker.engine import Image, PinnedImage, platform
+from skep.model.docker.images import HUB, is_id, registry_host, repository, unaliased
+from skep.model.docker.lookups import LookupFailure, RegistryError
+from skep.model.docker.swarm_errors import is_pull_limit
 from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
-from skep.model.images import HUB, is_id, registry_host, repository, unaliased
-from skep.model.lookups import LookupFailure, RegistryError
 from skep.model.phrases import RAISE_PULL_LIMIT
-from skep.model.swarm_errors import is_pull_limit
 
 MANIFESTS_MAX = 100
 

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from skep.model import images
+from skep.model.docker import images
 from skep.model.errors import NoImageError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.ports import Engine
 

@@ -11,7 +11,7 @@ from skep.docker.connection import Connection
 from skep.docker.decode import in_use_kind
 from skep.model.errors import ConflictError, RejectedError
 from skep.model.json import JsonObject
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind
 
 _OTHER_CONTENT = "only updates to Labels are allowed"
 

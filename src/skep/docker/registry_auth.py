@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from skep.model.builds import is_build
+from skep.model.builds.builds import is_build
 
 if TYPE_CHECKING:  # the laptop needs none of the other ports
     from skep.ports import Clock

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.docker.decode import UnreachableError
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.system.files import Stamps, stamps, unreadable
 from skep.system.http_client import trusting
 

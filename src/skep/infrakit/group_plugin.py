@@ -28,7 +28,7 @@ from skep.model.phrases import NOT_WATCHED, PLUGIN_NOT_FOUND
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
 from skep.model.state import EVERYTHING, Life, Phase
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.data_holds import explain_hold
 from skep.ports import Clock, DrainRequest, Plugins
 from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned

@@ -15,7 +15,7 @@ from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.secrets import Secrets
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import SUFFIX
-from skep.model.installed import names_in
+from skep.model.installation.installed import names_in
 from skep.model.state import Role
 from skep.model.user_text import decode
 from skep.settings.installed import REVOKED_FILE

@@ -6,8 +6,8 @@ from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.surroundings import Console
 from skep.installation.swarm_links import lost_links, working_links
 from skep.model.errors import RejectedError, SkepError
-from skep.model.firewall import FirewallTable
-from skep.model.installation import HostState
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.installation.installation import HostState
 from skep.planner.installation.firewall import data_paths, early_tables, wanted_table, widened
 from skep.planner.installation.steps import InstallStep
 from skep.planner.installation.survey import InstallationSurvey, addresses

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_network
 
-from skep.model.firewall import TCP_PORTS, FirewallOptions
+from skep.model.hosts.firewall import TCP_PORTS, FirewallOptions
 from skep.specs.endpoints import listen_address
 
 

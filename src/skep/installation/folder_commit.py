@@ -8,7 +8,7 @@ from pathlib import Path
 
 from skep.installation.checkout import git_error, git_output
 from skep.model.folder import BUILDS_FILE, MACHINES_FILE, MARKER_FILE, SECRETS, SUFFIX
-from skep.model.installation import Ancestry
+from skep.model.installation.installation import Ancestry
 from skep.system.server_socket import CONFIG_NAME
 
 _SERIAL_FIELDS = frozenset({"serial", "change"})

@@ -7,7 +7,7 @@ from pathlib import Path
 from skep.installation.build_contexts import CopiedFiles, dockerfile_text
 from skep.installation.checkout import git_output
 from skep.installation.dockerfile import Copy, Stage, read_stage, read_stages
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.json import object_at
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.paths import PLACEHOLDERS

@@ -18,9 +18,9 @@ from skep.installation.surroundings import BuildPlan, LackingBuildsError, Previe
 from skep.installation.visit import HostVisit
 from skep.installation.wanted import wanted_by
 from skep.model.errors import RefusedError, RejectedError, SkepError
-from skep.model.host_obstacles import HostObstacles
-from skep.model.host_platform import Platform
-from skep.model.installation import HostState
+from skep.model.hosts.host_obstacles import HostObstacles
+from skep.model.hosts.host_platform import Platform
+from skep.model.installation.installation import HostState
 from skep.planner.installation.firewall import data_paths, lacks_routes
 from skep.planner.installation.obstacles import hosts_to_ask, obstacle_notes, obstacle_refusals, port_claims
 from skep.planner.installation.refusals import refusals, running_site_refusal

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from skep.installation.hosts.host import LockedError
 from skep.installation.visit import HostVisit
-from skep.model.durations import age_limit_text, age_text
 from skep.model.errors import RefusedError
+from skep.model.formats.durations import age_limit_text, age_text
 
 WAIT_S = 1800.0
 

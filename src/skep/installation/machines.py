@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeVar
 
 from skep.model.errors import Fault, InvalidError
-from skep.model.hosts import Install
+from skep.model.hosts.hosts import Install
 from skep.model.spec import GroupSpec, Kind, PluginRef
 from skep.model.state import Role
 from skep.specs import parse, validation

@@ -13,7 +13,7 @@ from skep.installation.folder import display_path
 from skep.installation.secrets import Secrets
 from skep.installation.settings_edits import settings_with_table, write_settings
 from skep.model.errors import Fault, InvalidError, RefusedError
-from skep.model.s3_addresses import S3_FORM, lacks_bucket
+from skep.model.restic.s3_addresses import S3_FORM, lacks_bucket
 from skep.settings.load import read_document
 from skep.settings.repositories import repositories_in
 

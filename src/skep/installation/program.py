@@ -16,7 +16,7 @@ from pathlib import Path
 
 from skep.installation.package_index import folder_source, hide_logins, index_source
 from skep.model.errors import RefusedError, UnavailableError, shortened
-from skep.model.host_platform import GLIBC_MIN, Platform, dotted
+from skep.model.hosts.host_platform import GLIBC_MIN, Platform, dotted
 from skep.system.files import lock_folder
 from skep.system.folders import home_folder
 

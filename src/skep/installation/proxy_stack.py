@@ -3,8 +3,8 @@
 import json
 import re
 
-from skep.model.domains import is_lan_name
-from skep.model.proxy_settings import (
+from skep.model.domains.domains import is_lan_name
+from skep.model.domains.proxy_settings import (
     FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FILES_FLAG,

@@ -15,10 +15,10 @@ from skep.installation.folder import display_path, writing
 from skep.installation.projects.own_file import StackText
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import sandbox_names, stack_reader
+from skep.model.domains.proxy_settings import NO_SEARCH_DOMAIN, TRANSPORTS, TRANSPORTS_CONFIG
 from skep.model.errors import RefusedError
 from skep.model.folder import GENERATED_FILE
 from skep.model.json import JsonObject
-from skep.model.proxy_settings import NO_SEARCH_DOMAIN, TRANSPORTS, TRANSPORTS_CONFIG
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.planner.doctor.proxy_lines import ProxyLines, missing_lines
 from skep.planner.stacks.objects import references

@@ -13,10 +13,10 @@ from ruamel.yaml.comments import CommentedSeq, TaggedScalar
 from skep.installation.projects.trial import with_changes
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import folder_files
-from skep.model.domains import split_domain
+from skep.model.domains.domains import split_domain
+from skep.model.domains.passwords import PASSWORD_VARIABLE
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_SECRET, STACK_FILE_NAMES
-from skep.model.passwords import PASSWORD_VARIABLE
 from skep.model.stack import StackService
 from skep.planner.sandboxes.addresses import name_pattern
 from skep.planner.sandboxes.fills import restored_passwords

@@ -11,7 +11,7 @@ from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.marker import Marker
 from skep.installation.surroundings import Preview
 from skep.model.errors import RefusedError
-from skep.model.installation import HostState, Stamp
+from skep.model.installation.installation import HostState, Stamp
 
 
 def record_change(folder: Folder, marker: Marker, hosts: Iterable[HostState], version: str, preview: Preview) -> Stamp:

@@ -29,13 +29,13 @@ from skep.installation.machines import created_groups
 from skep.installation.secrets import Secrets
 from skep.model.alerts import Topic
 from skep.model.errors import Fault, InvalidError, NotFoundError, SkepError
-from skep.model.firewall import PEER_PORT, FirewallOptions
 from skep.model.folder import STORE_KEY
-from skep.model.installed import names_in
-from skep.model.kept_logs import LOG_DAYS
-from skep.model.restic import Repository
-from skep.model.s3_addresses import S3_FORM, lacks_bucket
-from skep.model.source import SourceOptions
+from skep.model.hosts.firewall import PEER_PORT, FirewallOptions
+from skep.model.installation.installed import names_in
+from skep.model.logs.kept_logs import LOG_DAYS
+from skep.model.restic.restic import Repository
+from skep.model.restic.s3_addresses import S3_FORM, lacks_bucket
+from skep.model.source.source import SourceOptions
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings.installed import AGE_KEY_FILE, CONFIG_FILE, KEY_FILE, LOGINS_FILE, REVOKED_FILE, digest_of

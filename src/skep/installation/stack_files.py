@@ -13,12 +13,12 @@ from skep.installation.folder import Folder
 from skep.installation.git_conflicts import unmerged_files
 from skep.installation.hidden_code import with_hidden_code_warnings
 from skep.installation.secrets import Secrets
-from skep.model.build_record import Records
+from skep.model.builds.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.model.remarks import Remark
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.planner.sets.usual_policy import Surroundings, on_new_swarm
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests

@@ -15,8 +15,8 @@ from skep.installation.serial import record_change, require_lock, stamp_hosts
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Preview, Surroundings
 from skep.model.errors import RejectedError, SkepError
-from skep.model.host_platform import Platform
-from skep.model.installation import StoreKind, keys_of, logins_of
+from skep.model.hosts.host_platform import Platform
+from skep.model.installation.installation import StoreKind, keys_of, logins_of
 from skep.planner.installation.refusals import about
 from skep.planner.installation.stamps import last_stamp
 from skep.planner.installation.steps import STARTS, Act, InstallPlan, InstallStep, answering, key_owners

@@ -8,8 +8,8 @@ from typing import Protocol
 
 from skep.installation.hosts.host import Host
 from skep.model.errors import SkepError
-from skep.model.host_platform import Platform
-from skep.model.installation import HostState
+from skep.model.hosts.host_platform import Platform
+from skep.model.installation.installation import HostState
 from skep.model.spec import WorkloadSpec
 from skep.specs.endpoints import SshTarget
 

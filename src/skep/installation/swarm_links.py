@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from skep.installation.hosts.host import Host, on_each_host
 from skep.model.errors import UnavailableError
-from skep.model.swarm_links import SwarmLink
+from skep.model.hosts.swarm_links import SwarmLink
 
 ATTEMPTS = 2
 """A link is lost once it has failed this often. More attempts would prolong the outage that they confirm."""

@@ -8,7 +8,7 @@ from skep.installation.hosts.host import on_each_host
 from skep.installation.surroundings import Console
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
-from skep.model.installation import HostState, StoreKind
+from skep.model.installation.installation import HostState, StoreKind
 from skep.planner.installation.refusals import about, split_refusal
 from skep.planner.installation.stamps import old_folder_refusal
 from skep.planner.installation.steps import leads

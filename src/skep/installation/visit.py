@@ -8,7 +8,7 @@ from skep.installation.folder import Folder
 from skep.installation.hosts.host import Host, LockedError, on_each_host
 from skep.installation.surroundings import Connect
 from skep.model.errors import RejectedError, SkepError, UnavailableError
-from skep.model.installation import Ancestry, HostState, Stamp
+from skep.model.installation.installation import Ancestry, HostState, Stamp
 from skep.planner.installation.stamps import reached_stamp
 from skep.specs.endpoints import SshTarget
 

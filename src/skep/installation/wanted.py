@@ -5,7 +5,7 @@ import hashlib
 from skep.installation.folder import Folder
 from skep.installation.machines import created_groups
 from skep.installation.server_settings import FolderSettings
-from skep.model.installation import Stamp, StoreKind
+from skep.model.installation.installation import Stamp, StoreKind
 from skep.model.state import Role
 from skep.planner.installation.survey import Wanted
 from skep.settings.installed import KEY_FILE

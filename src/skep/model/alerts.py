@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from skep.model.urls import UrlState
+from skep.model.domains.urls import UrlState
 
 
 class Topic(StrEnum):

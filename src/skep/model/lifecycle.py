@@ -33,7 +33,7 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Restarted:
-    """The newest restart: the generation that it created, and the time of its request (model/spec_time.py).
+    """The newest restart: the generation that it created, and the time of its request (model/swarm/spec_time.py).
 
     reruns: it also runs a completed job again. Only a stack's deploy asks for that, after a restore.
     """

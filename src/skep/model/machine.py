@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.json import NULL, RawJson
-from skep.model.nodes import MachineNode, summary_of
 from skep.model.state import Health, Life, Role
+from skep.model.swarm.nodes import MachineNode, summary_of
 
 NO_TAGS: Mapping[str, str] = MappingProxyType({})
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.urls import UrlView
+from skep.model.domains.urls import UrlView
 
 Reboot = Literal["never", "if-required", "always"]
 

@@ -7,7 +7,7 @@ from typing import Literal
 from skep.model.backup_policy import BackupPolicy
 from skep.model.json import NULL, RawJson
 from skep.model.maintenance import MaintenancePolicy
-from skep.model.runs import TIMEOUT_S
+from skep.model.runs.runs import TIMEOUT_S
 from skep.model.sandboxes import SandboxKind
 from skep.model.stack import LeftField, Overlap, ResolveImage, StackContents, StackOrigin
 

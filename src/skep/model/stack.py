@@ -4,10 +4,10 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
-from skep.model.databases import Database
+from skep.model.databases.databases import Database
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.json import JsonObject, object_at
-from skep.model.runs import TIMEOUT_S
+from skep.model.runs.runs import TIMEOUT_S
 from skep.model.sandboxes import Sandbox
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"

@@ -13,11 +13,11 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Literal
 
-from skep.model.images import unaliased
-from skep.model.lookups import Unresolved
-from skep.model.nodes import MachineNode
+from skep.model.docker.images import unaliased
+from skep.model.docker.lookups import Unresolved
 from skep.model.plan import ActionKind, Cause, HostChange, NoteKind, Reason
 from skep.model.spec import Key
+from skep.model.swarm.nodes import MachineNode
 
 EVERYTHING = "every source"
 """An entry of `Observed.silent`: no members could be listed. It cannot clash, since engine names have no spaces."""
@@ -126,7 +126,7 @@ class Member:
     recovered: `detail` is an earlier task's error, from which no replica suffers any longer.
     moves_to: the other group that now lists this host, if any.
     finished: all replicas of a service have completed, and no scheduler starts it again.
-    spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
+    spec_ms: the time of the spec that created or last updated it, or 0 (model/swarm/spec_time.py).
     volumes: the pinned volumes on a machine's disk (planner/data_holds.py).
     advice: the moves that would free it, if it is kept for its volumes and the Swarm could be read.
     exits: those of a service's newest release that Swarm still lists.

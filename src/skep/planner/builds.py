@@ -8,17 +8,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model import suggest
-from skep.model.build_views import BuildState, BuildView, KnownBuild
-from skep.model.builds import BUILD_PREFIX, UNBUILT, is_build, readable
-from skep.model.engine import WANTED_STATES, Node, Service, Task, is_job
-from skep.model.images import repository
-from skep.model.overview import Attention, ProblemView, RootFault, Suspect
-from skep.model.service_drain import is_updating
-from skep.model.service_update import last_tasks, may_complete
-from skep.model.sizes import size_text
+from skep.model.builds.build_views import BuildState, BuildView, KnownBuild
+from skep.model.builds.builds import BUILD_PREFIX, UNBUILT, is_build, readable
+from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_job
+from skep.model.docker.images import repository
+from skep.model.docker.swarm_errors import is_failed_pull, is_out_of_space
+from skep.model.formats.sizes import size_text
 from skep.model.spec import Spec, StackSpec, WorkloadSpec
 from skep.model.suggest import SiteKind
-from skep.model.swarm_errors import is_failed_pull, is_out_of_space
+from skep.model.swarm.service_drain import is_updating
+from skep.model.swarm.service_update import last_tasks, may_complete
+from skep.model.views.overview import Attention, ProblemView, RootFault, Suspect
 from skep.planner.render.constraints import is_open
 from skep.planner.render.service_spec import image_of
 

@@ -7,9 +7,9 @@ a fallback.
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from skep.model.copy_marks import TRIAL_S
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 from skep.model.state import Desired, Life, Member, Observed
+from skep.model.volumes.copy_marks import TRIAL_S
 
 
 def holds_data(desired: Desired, member: Member) -> bool:

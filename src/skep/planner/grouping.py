@@ -8,11 +8,11 @@ such as a failed restore, suspects nothing. A part that outlasts its lead stands
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.builds import BUILD_PREFIX
-from skep.model.domains import PROXY_NETWORK
-from skep.model.overview import Attention, DiskSummary, ProblemView, RootFault, ServiceSummary, Suspect
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.docker.swarm_errors import is_out_of_space
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.state import VolumeTrouble
-from skep.model.swarm_errors import is_out_of_space
+from skep.model.views.overview import Attention, DiskSummary, ProblemView, RootFault, ServiceSummary, Suspect
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import by_urgency
 from skep.planner.urls.reports import no_answer

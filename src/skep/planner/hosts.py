@@ -8,17 +8,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
 from skep.model.errors import RejectedError
-from skep.model.host_obstacles import setting_faults
-from skep.model.hosts import HostFacts, HostRecord, HostSpec, Install
+from skep.model.hosts.host_obstacles import setting_faults
+from skep.model.hosts.hosts import HostFacts, HostRecord, HostSpec, Install
 from skep.model.json import list_at
 from skep.model.machine import MemberHealth, node_health
-from skep.model.nodes import address_of, disowned, is_maintained, label_drift, relabelled, serves
 from skep.model.plan import REMOVALS, Action, ActionKind, HostChange, NoteKind, Reason
-from skep.model.spec_time import spec_ms_of
 from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Role
-from skep.model.views import EffectView
+from skep.model.swarm.nodes import address_of, disowned, is_maintained, label_drift, relabelled, serves
+from skep.model.swarm.spec_time import spec_ms_of
+from skep.model.views.views import EffectView
 from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import first_to_go, health_known

@@ -4,8 +4,8 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from skep.model.images import repository
-from skep.model.layers import Blob, CopiedBuild, CopiedBuilds
+from skep.model.builds.layers import Blob, CopiedBuild, CopiedBuilds
+from skep.model.docker.images import repository
 
 COPIES_OF_A_SERVICE = 2
 """A record keeps this many. After a rollback, the node may lose the newest one."""

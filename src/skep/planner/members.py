@@ -22,9 +22,9 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from skep.model.nodes import Availability
 from skep.model.plan import REMOVALS, ActionKind
 from skep.model.state import EVERYTHING, HEALTH, ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed
+from skep.model.swarm.nodes import Availability
 
 _LIVES_IN_REMOVAL_ORDER = (Life.GONE, Life.DEAD, Life.STOPPED, Life.PENDING, Life.UNKNOWN, Life.RUNNING)
 REMOVAL_RANK = {life: worth for worth, life in enumerate(_LIVES_IN_REMOVAL_ORDER)}

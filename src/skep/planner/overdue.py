@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import chain, islice, repeat
 
-from skep.model.timetable import timetable
+from skep.model.formats.timetable import timetable
 from skep.planner.schedules import LATE_MAX_S
 
 STARTING_S = 5.0

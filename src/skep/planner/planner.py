@@ -15,7 +15,7 @@ from dataclasses import replace
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
-from skep.model.views import EffectView
+from skep.model.views.views import EffectView
 from skep.planner import health, hosts, replicas, rollout
 from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order, is_fallback
 from skep.planner.draft import Draft

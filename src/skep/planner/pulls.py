@@ -5,11 +5,11 @@ A Swarm before Engine 29.7 says only `No such image`, whatever the registry has 
 
 from collections.abc import Iterable
 
-from skep.model.engine import WANTED_STATES, Task
-from skep.model.lookups import OLDER_COPY, LookupFailure, Unresolved
+from skep.model.docker.engine import WANTED_STATES, Task
+from skep.model.docker.lookups import OLDER_COPY, LookupFailure, Unresolved
+from skep.model.docker.swarm_errors import hides_pull_error, is_denied_pull, is_pull_limit
 from skep.model.phrases import RAISE_PULL_LIMIT
 from skep.model.plan import Cause
-from skep.model.swarm_errors import hides_pull_error, is_denied_pull, is_pull_limit
 
 _HIDDEN = "Docker hides the registry's error, such as a pull limit: `docker pull` on the node shows it"
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice, takewhile
 
-from skep.model.durations import duration_text
-from skep.model.runs import RunState
+from skep.model.formats.durations import duration_text
+from skep.model.formats.timetable import Timetable
+from skep.model.runs.runs import RunState
 from skep.model.stack import Overlap
-from skep.model.timetable import Timetable
 
 LATE_MAX_S = 3600.0
 """A due time that is this late is missed."""

@@ -21,12 +21,12 @@ from skep.docker.engine import DockerEngines
 from skep.docker.node_image import REGISTRY_IMAGE, NodeImages, build_example_image, build_restic_image
 from skep.docker.registry_auth import Logins
 from skep.infrakit.remote_plugins import PluginFolder
+from skep.model.docker.images import ImageName
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.images import ImageName
-from skep.model.installation import SOURCE_CACHE, SSH_CONFIG
+from skep.model.installation.installation import SOURCE_CACHE, SSH_CONFIG
 from skep.model.leadership import Host
 from skep.model.state import Limits
-from skep.model.views import Info
+from skep.model.views.views import Info
 from skep.notify.senders import UrlSenders
 from skep.plugins import builtin
 from skep.plugins.docker.instances import DockerInstances

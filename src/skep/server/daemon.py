@@ -33,12 +33,12 @@ from skep.controller.stacks.cluster import remove_all_objects
 from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
-from skep.model.engine import ClusterKind, StaticCluster
+from skep.model.docker.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError, leaf_errors
-from skep.model.hosts import HostRecord
+from skep.model.hosts.hosts import HostRecord
 from skep.model.leadership import Home, Host
 from skep.model.maintenance import Maintenance
-from skep.model.runs import RUN_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.stack import NAMESPACE_LABEL
 from skep.notify import apprise_process
 from skep.planner.maintenance.reports import left_behind

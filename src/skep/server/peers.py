@@ -11,7 +11,7 @@ from skep.api.leadership import Leadership
 from skep.api.listeners.server import shown_address
 from skep.api.peers.forwarding import leader_known_to, setup_of
 from skep.api.peers.keys import PeerKeys
-from skep.model.installed import ServerReply
+from skep.model.installation.installed import ServerReply
 from skep.server.local_document import LocalDocument
 from skep.specs.endpoints import listen_address
 

@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from skep import __version__
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, SkepError, leaf_errors
 from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, CREATING_MEMBERS, REMOVING_MEMBERS, SPEC_ACCEPTED
 from skep.model.spec import Kind

@@ -13,8 +13,8 @@ from skep.controller.leadership.election import POLL_S, Election
 from skep.controller.leadership.term import Term, TermStore
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.leadership import ON_ONE_HOST, Candidate, Home, Host
-from skep.model.nodes import GROUP_LABEL
 from skep.model.spec import GroupSpec, Key, Kind
+from skep.model.swarm.nodes import GROUP_LABEL
 from skep.ports import Fence, SharedStore, Store
 from skep.server.stores import lock_state_dir, open_shared, store_managers
 from skep.settings import Settings

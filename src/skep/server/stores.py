@@ -7,7 +7,7 @@ from typing import Any
 
 from skep.docker.decode import UnreachableError
 from skep.docker.tls import RenewingContext
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import RefusedError, UnavailableError
 from skep.ports import Engine, SharedStore
 from skep.server.assembly import engines_of

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from skep.model.alerts import Receiver
-from skep.model.engine import StaticCluster, TlsFiles
-from skep.model.firewall import PEER_PORT
-from skep.model.installed import Installed
-from skep.model.restic import HELPER_IMAGE, Repository
+from skep.model.docker.engine import StaticCluster, TlsFiles
+from skep.model.hosts.firewall import PEER_PORT
+from skep.model.installation.installed import Installed
+from skep.model.restic.restic import HELPER_IMAGE, Repository
 from skep.settings.source import SourceSettings
 from skep.settings.store import StoreLocation
 

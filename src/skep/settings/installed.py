@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from skep.model.errors import Fault
-from skep.model.installed import Installed, names_in
+from skep.model.installation.installed import Installed, names_in
 
 CONFIG_FILE: Final = "skep.toml"
 KEY_FILE: Final = "store.key"

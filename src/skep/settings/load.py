@@ -12,10 +12,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from skep.model.engine import StaticCluster, TlsFiles
+from skep.model.docker.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
-from skep.model.firewall import PEER_PORT
-from skep.model.timetable import schedule_fault
+from skep.model.formats.timetable import schedule_fault
+from skep.model.hosts.firewall import PEER_PORT
 from skep.model.user_text import decode, space_hint
 from skep.settings.definitions import (
     SETTINGS,

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from skep.model.errors import Fault, did_you_mean
-from skep.model.restic import ADDRESS_VARIABLES, PASSWORD_VARIABLES, SSH_KEY, SSH_KNOWN_HOSTS, Repository
-from skep.model.timetable import schedule_fault
+from skep.model.formats.timetable import schedule_fault
+from skep.model.restic.restic import ADDRESS_VARIABLES, PASSWORD_VARIABLES, SSH_KEY, SSH_KNOWN_HOSTS, Repository
 from skep.specs.short_forms import name_fault
 
 _TABLES: Final = ("secrets", "files", "env")

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
-from skep.model.commit import Remote, branch_fault
-from skep.model.durations import parse_duration
 from skep.model.errors import Fault, did_you_mean
-from skep.model.source import SourceOptions
+from skep.model.formats.durations import parse_duration
+from skep.model.source.commit import Remote, branch_fault
+from skep.model.source.source import SourceOptions
 from skep.settings.installed import AGE_KEY_FILE
 from skep.settings.receivers import ReadFile
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from skep.model.engine import StaticCluster
-from skep.model.installed import Installed
+from skep.model.docker.engine import StaticCluster
+from skep.model.installation.installed import Installed
 from skep.specs.endpoints import listen_address
 
 ETCD_PORT = 2379

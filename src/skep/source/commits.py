@@ -8,10 +8,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import PurePosixPath
 
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
 from skep.model.defaults import Defaults, defaults_in
 from skep.model.errors import Fault, InvalidError, NotFoundError
 from skep.model.folder import BUILDS_FILE, FORMAT, KIND, MARKER_FILE, SECRETS, SUFFIX
+from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
 from skep.model.user_text import decode, plain
 from skep.source.age_key import AgeKey, stack_secret
 from skep.source.git_program import GitError

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError, Remote, branch_fault
 from skep.model.errors import Fault, InvalidError, NotFoundError, UnavailableError, shortened
+from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError, Remote, branch_fault
 from skep.model.user_text import plain
 from skep.source.commits import read_commit
 from skep.source.git_program import Git, GitError, TooLargeError

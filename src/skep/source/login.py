@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from skep.model.commit import Remote
 from skep.model.errors import shortened
+from skep.model.source.commit import Remote
 from skep.model.user_text import decode, plain
 from skep.system.files import write_atomically
 from skep.system.ssh.login_errors import one_line

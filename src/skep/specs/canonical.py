@@ -15,10 +15,10 @@ from dataclasses import fields, replace
 from functools import cache
 from typing import Any
 
+from skep.model.domains.routers import implied_labels
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
 from skep.model.maintenance import MaintenancePolicy
-from skep.model.routers import implied_labels
 from skep.model.spec import (
     Device,
     Gpus,

@@ -4,8 +4,8 @@ import ipaddress
 import re
 import unicodedata
 
-from skep.model.domains import has_path, split_domain
-from skep.model.passwords import PASSWORD_CHARS_MIN
+from skep.model.domains.domains import has_path, split_domain
+from skep.model.domains.passwords import PASSWORD_CHARS_MIN
 
 DOMAIN_MAX = 253
 """The longest name in DNS, in characters."""

@@ -16,8 +16,8 @@ from functools import cached_property
 from itertools import chain, pairwise, product
 from urllib.parse import unquote
 
+from skep.model.domains.passwords import login_tokens
 from skep.model.json import Json, JsonObject, list_at, value_at
-from skep.model.passwords import login_tokens
 from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import ServiceOptions, StackService
 from skep.specs.redaction import HIDDEN, redacted

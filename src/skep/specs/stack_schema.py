@@ -10,11 +10,11 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.backup_policy import While
-from skep.model.databases import Database
+from skep.model.databases.databases import Database
 from skep.model.defaults import DEFAULTS, DefaultsName
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
-from skep.model.runs import TIMEOUT_S
+from skep.model.runs.runs import TIMEOUT_S
 from skep.model.sandboxes import Sandbox
 from skep.model.spec import StackSpec
 from skep.model.stack import (

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Literal, TypeVar, get_args
 
-from skep.model.engine import is_global, is_job
+from skep.model.docker.engine import is_global, is_job
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import Json, JsonObject, RawJson, list_at, object_at, value_at
 from skep.model.placeholders import go_template_fields

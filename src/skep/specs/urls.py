@@ -4,8 +4,8 @@ import hashlib
 import re
 from urllib.parse import SplitResult, urlsplit
 
+from skep.model.domains.urls import without_query
 from skep.model.stack import ServiceOptions
-from skep.model.urls import without_query
 
 URL_MAX = 2000
 """The longest URL, in characters. Proxies and browsers accept this many."""

@@ -18,11 +18,11 @@ from typing import Annotated, TypeVar, Union, get_args, get_origin
 
 from msgspec import Meta, structs
 
-from skep.model.durations import parse_duration
 from skep.model.errors import Fault, InvalidError
+from skep.model.formats.durations import parse_duration
+from skep.model.formats.timetable import schedule_fault
+from skep.model.formats.zones import zone_fault
 from skep.model.json import RawJson
-from skep.model.timetable import schedule_fault
-from skep.model.zones import zone_fault
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
 from skep.specs.schema import (
     After,

@@ -14,7 +14,7 @@ from msgspec import Meta
 
 from skep.model.errors import Fault
 from skep.model.placeholders import example
-from skep.model.runs import TIMEOUT_S
+from skep.model.runs.runs import TIMEOUT_S
 from skep.model.spec import (
     Amount,
     Capabilities,

@@ -16,36 +16,36 @@ from typing import Any, TypeVar, get_type_hints
 import msgspec
 
 from skep.model.alerts import Outbox
-from skep.model.build_views import KnownBuilds
-from skep.model.delivery import Delivery
-from skep.model.doctor import CheckupRecord
-from skep.model.domain_history import DomainHistory, HistoryCheckpoint
+from skep.model.builds.build_views import KnownBuilds
+from skep.model.builds.layers import CopiedBuilds
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.builds.stack_records import StackRecords
+from skep.model.disks.memory_kills import ClusterKills
+from skep.model.doctor.doctor import CheckupRecord
+from skep.model.domains.domain_history import DomainHistory, HistoryCheckpoint
+from skep.model.domains.requests import RequestFailure
+from skep.model.domains.urls import UrlRecord
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
-from skep.model.hosts import HostRecord
-from skep.model.installed import ExpectedServers, PauseRecord, RepositoryAccess
-from skep.model.layers import CopiedBuilds
+from skep.model.hosts.hosts import HostRecord
+from skep.model.installation.installed import ExpectedServers, PauseRecord, RepositoryAccess
+from skep.model.installation.rebuild import Rebuild
 from skep.model.leadership import Home, Host
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.maintenance import Maintenance
-from skep.model.memory_kills import ClusterKills
-from skep.model.nodes import DataDrain
-from skep.model.overview import ProblemView
-from skep.model.rebuild import Rebuild
-from skep.model.requests import RequestFailure
-from skep.model.runs import StoredRuns
-from skep.model.saved_builds import BuildBackupRecord
-from skep.model.schedules import ScheduleStart
-from skep.model.sets import StoredStackTransfers
-from skep.model.source import SourceRecord
+from skep.model.restic.upkeep import UpkeepRecord
+from skep.model.runs.runs import StoredRuns
+from skep.model.runs.schedules import ScheduleStart
+from skep.model.source.source import SourceRecord
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
-from skep.model.stack_records import StackRecords
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
+from skep.model.stacks.delivery import Delivery
 from skep.model.state import ActionFailure, AdoptedContainers, ClusterState, Event, Record, Revision, ServiceImage
+from skep.model.swarm.nodes import DataDrain
 from skep.model.text_cache import cache_while_kept
-from skep.model.transfers import StoredTransfers
 from skep.model.unsaved import UnsavedRecord
-from skep.model.upkeep import UpkeepRecord
-from skep.model.urls import UrlRecord
-from skep.model.volumes import Pin
+from skep.model.views.overview import ProblemView
+from skep.model.volume_backups.transfers import StoredTransfers
+from skep.model.volumes.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
 
@@ -109,7 +109,7 @@ class SpecDocument:
     `fault`: the error if the stored document is unreadable; `spec` is then a best guess. Always empty in the store.
     `owner`: set for the workload of a stack's service.
     `leave`: the hosts of this deleted group leave their Swarm. Otherwise they are only freed.
-    `spec_ms`: the time of the last user's request that led to this generation (model/spec_time.py).
+    `spec_ms`: the time of the last user's request that led to this generation (model/swarm/spec_time.py).
     `stopped`: set while a workload is stopped, or a stack as a whole.
     `restarted`: a workload's newest restart, if it has had one.
     `delivery`: the version of a stack that an installation's folder last sent.

@@ -13,7 +13,7 @@ from functools import partial
 from hashlib import sha256
 
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.ports import Engine, Versioned
 from skep.store.memory import Mirror
 from skep.store.replicated import Changes, Head, Update, decode_head, encode_head

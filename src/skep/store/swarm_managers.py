@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
+from skep.model.docker.swarm_errors import MANAGER_FAULTS
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
-from skep.model.swarm_errors import MANAGER_FAULTS
 from skep.ports import Engine
 
 T = TypeVar("T")

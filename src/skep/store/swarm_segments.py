@@ -15,7 +15,7 @@ from functools import partial
 
 from skep.model.errors import ConflictError, NotFoundError, SkepError
 from skep.model.json import JsonObject
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.ports import Engine, Versioned
 from skep.store.memory import Mirror
 from skep.store.swarm_format import Cipher, Entries, Run, segments_of, weight

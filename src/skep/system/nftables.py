@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address, summarize_address_range
 
-from skep.model.firewall import FirewallTable, merged
+from skep.model.hosts.firewall import FirewallTable, merged
 
 LIST_TABLE = "nft list table inet skep"
 

@@ -17,11 +17,11 @@ from aiohttp.connector import Connection
 from yarl import URL
 
 from skep import __version__
-from skep.model.domains import ROUTER_HEADER
+from skep.model.domains.domains import ROUTER_HEADER
+from skep.model.domains.held_requests import HOLD_HEADER
+from skep.model.domains.passwords import LOGIN_COOKIE
+from skep.model.domains.urls import PROBE_S, RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.model.errors import shortened
-from skep.model.holds import HOLD_HEADER
-from skep.model.passwords import LOGIN_COOKIE
-from skep.model.urls import PROBE_S, RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.system.http_client import connection_cause, system_tls_context, trusting
 
 REDIRECTS_MAX = 5

@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from skep.api.routes.build_records import RecordBody
-from skep.model.build_record import parse_record
+from skep.model.builds.build_record import parse_record
 from skep.model.errors import InvalidError
 
 FIELDS = {

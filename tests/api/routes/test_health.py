@@ -7,11 +7,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from skep import __version__
 from skep.api.routes.metrics import MetricsSample, exposition
+from skep.model.domains.requests import RequestTotals
+from skep.model.domains.urls import DomainView, UrlState
 from skep.model.errors import UnavailableError
-from skep.model.requests import RequestTotals
 from skep.model.state import Event
-from skep.model.urls import DomainView, UrlState
-from skep.model.views import ClusterView, EngineView
+from skep.model.views.views import ClusterView, EngineView
 from tests.api.front_double import INFO, FrontDouble
 from tests.api.running import Running
 from tests.cli.test_wait import DONE

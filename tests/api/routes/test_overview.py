@@ -8,7 +8,7 @@ from typing import Any
 
 from skep.api.schemas import response_schema
 from skep.controller.status.overview.feed import CHANGES_KEPT, Feed, Item
-from skep.model.overview import NodeState, NodeSummary, Overview, OverviewChange, ReplicaState, ReplicaSummary
+from skep.model.views.overview import NodeState, NodeSummary, Overview, OverviewChange, ReplicaState, ReplicaSummary
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running, UnixConnection
 

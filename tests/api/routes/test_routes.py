@@ -18,7 +18,7 @@ from skep.model.errors import (
 )
 from skep.model.spec import Kind
 from skep.model.state import Event
-from skep.model.views import ClusterView, EngineView
+from skep.model.views.views import ClusterView, EngineView
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running, running
 

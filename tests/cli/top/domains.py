@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from skep.model.overview import Attention, Overview, ProblemView
-from skep.model.urls import DomainView, ProxyView, UrlState, UrlView
+from skep.model.domains.urls import DomainView, ProxyView, UrlState, UrlView
+from skep.model.views.overview import Attention, Overview, ProblemView
 from tests.cli.top.overviews import NOW_S, healthy
 
 ADVICE = "DNS leads to no working proxy. Point it at mgr-2 (10.0.0.2) or mgr-3 (10.0.0.3)."

@@ -4,7 +4,10 @@ from dataclasses import replace
 from typing import Any
 
 from skep.api.schemas import response_schema
-from skep.model.overview import (
+from skep.model.runs.runs import Run, RunState
+from skep.model.runs.schedules import ScheduleView
+from skep.model.state import Event
+from skep.model.views.overview import (
     Attention,
     ClusterSummary,
     DiskSummary,
@@ -20,10 +23,7 @@ from skep.model.overview import (
     ServiceSummary,
     ServiceUse,
 )
-from skep.model.runs import Run, RunState
-from skep.model.schedules import ScheduleView
-from skep.model.state import Event
-from skep.model.views import UnmanagedStackView
+from skep.model.views.views import UnmanagedStackView
 
 NOW_S = 1_795_329_000.0
 GIB = 1 << 30

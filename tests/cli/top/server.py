@@ -12,8 +12,8 @@ from typing import Self
 
 from skep import __version__
 from skep.api.routes.events import BATCH
-from skep.model.overview import Overview, OverviewChange
 from skep.model.state import Event
+from skep.model.views.overview import Overview, OverviewChange
 from tests.api.front_double import WORKLOAD
 from tests.cli.top.overviews import EVENTS, as_json
 

@@ -12,9 +12,17 @@ from skep.cli.top import state
 from skep.cli.top.screen import Action, Screen, complete_frame
 from skep.cli.top.symbols import GLYPHS, glyphs
 from skep.cli.top.text import SELECTED, countdown, text_of, to_ascii
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Overview, RemovedItems, ReplicaState
+from skep.model.domains.urls import UrlState, UrlView
 from skep.model.state import Event
-from skep.model.urls import UrlState, UrlView
+from skep.model.views.overview import (
+    Attention,
+    ClusterSummary,
+    NodeState,
+    NodeSummary,
+    Overview,
+    RemovedItems,
+    ReplicaState,
+)
 from tests.cli.shell import check_golden
 from tests.cli.top.domains import answering, with_domains
 from tests.cli.top.overviews import (

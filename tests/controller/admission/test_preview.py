@@ -17,7 +17,7 @@ from skep.controller.repository.revisions import is_automatic
 from skep.controller.repository.specs import Author, SpecCatalog, next_document
 from skep.model.spec import FileRef, WorkloadSpec
 from skep.model.state import Record, Revision
-from skep.model.views import PlanView
+from skep.model.views.views import PlanView
 from skep.plugins.registry import PluginRegistry
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument

@@ -7,7 +7,7 @@ import pytest
 
 from skep.controller.clusters.registry import ClusterRegistry, Formers
 from skep.controller.clusters.static import StaticClusters
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.machine import InstanceSpec
 from skep.model.state import ClusterManager

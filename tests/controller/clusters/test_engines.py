@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from skep.controller.clusters.static import PROBE_S, PROBE_WAIT_S, TRUST_S
-from skep.model.engine import ClusterKind, EngineInfo
+from skep.model.docker.engine import ClusterKind, EngineInfo
 from skep.model.errors import NotFoundError
 from tests.controller.engine_place import CLASSIC, FIVE, GONE, MANAGER, NO_QUORUM, PLAIN, WORKER, Place, in_place, info
 from tests.sim.loop import run

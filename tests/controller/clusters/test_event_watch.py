@@ -10,7 +10,7 @@ from skep.controller.clusters.event_watch import EventWatch
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.wakeups import Wakeups
-from skep.model.engine import EngineEvent, EngineInfo, StaticCluster
+from skep.model.docker.engine import EngineEvent, EngineInfo, StaticCluster
 from skep.model.errors import UnavailableError
 from skep.model.spec import Key, Kind
 from skep.store.memory import MemoryStore

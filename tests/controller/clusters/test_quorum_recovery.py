@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.clusters.quorum_recovery import Asked, Survivor, choose
-from skep.model.engine import EngineInfo
+from skep.model.docker.engine import EngineInfo
 from skep.model.errors import RefusedError, UnavailableError
 from skep.planner.explain.swarm_outage import SwarmOutage, failure_of
 

@@ -5,7 +5,7 @@ import pytest
 from skep.controller.clusters.topology import Topology
 from skep.model.spec import Key
 from skep.model.state import Role
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.controller.desk import Desk
 from tests.sim.controller import group, managers, workers, workload
 from tests.sim.loop import run

@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from tests.controller.desk import Desk, file
 from tests.controller.values import WEB, WORKERS
 from tests.log_lines import capture_logs

@@ -9,7 +9,7 @@ from skep.controller.repository.specs import Author
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Record
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.store.documents import SpecDocument, decode, encode, spec_of
 from tests.controller.commands.test_commands import at_a_desk
 from tests.controller.desk import Desk

@@ -7,7 +7,7 @@ from skep.controller.repository.specs import Author
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.store.documents import spec_of
 from tests.controller.commands.test_commands import MANAGERS, at_a_desk
 from tests.controller.desk import Desk, file

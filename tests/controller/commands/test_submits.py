@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.controller.control_plane import ControlPlane
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.log_lines import capture_logs

@@ -17,7 +17,7 @@ from skep.controller.status.views import key_view
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.model.errors import SkepError, StaleTermError, UnavailableError
 from skep.model.state import ConditionType, Record
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore

@@ -15,7 +15,7 @@ from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.status.views import ViewCache
 from skep.model.errors import BugError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore
 from tests.controller.values import WEB, WORKERS

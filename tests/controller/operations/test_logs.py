@@ -10,9 +10,9 @@ import pytest
 from skep.api.listeners.server import HEAD_BYTES_MAX
 from skep.controller.operations.logs import connections, reader, stream
 from skep.controller.operations.logs.cursor import decode_cursor
-from skep.model.engine import Node, Task
+from skep.model.docker.engine import Node, Task
 from skep.model.errors import InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.logs import SECOND_NS, LogOptions, LogWarning
+from skep.model.logs.logs import SECOND_NS, LogOptions, LogWarning
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
 from tests.sim.loop import SimClock, run
 

@@ -14,7 +14,7 @@ from skep.controller.operations.logs import packed, previous
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.recorder import LINE_LENGTH, Recorder
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.logs import SECOND_NS, LogBatch, LogOptions
+from skep.model.logs.logs import SECOND_NS, LogBatch, LogOptions
 from skep.model.spec import Key, Kind
 from skep.store.log_files import LogFolder
 from skep.system.clock import SystemClock

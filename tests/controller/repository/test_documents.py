@@ -9,7 +9,7 @@ import pytest
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.errors import RefusedError, StaleTermError, UnavailableError
-from skep.model.upkeep import UpkeepRecord
+from skep.model.restic.upkeep import UpkeepRecord
 from skep.store.memory import MemoryStore
 
 EMPTY = UpkeepRecord("a", 0.0)

@@ -7,9 +7,9 @@ from typing import cast
 import pytest
 
 from skep.controller.repository.image_digests import confirmed, image_held, pin, pin_on_swarm, unresolved
-from skep.model.engine import Image, PinnedImage
-from skep.model.images import alias
-from skep.model.lookups import LookupFailure, RegistryError
+from skep.model.docker.engine import Image, PinnedImage
+from skep.model.docker.images import alias
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.state import Record
 from skep.ports import Engine
 from tests.controller.lab import WEB, document_of

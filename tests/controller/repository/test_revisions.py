@@ -9,7 +9,7 @@ from skep.controller.status.history_views import history_view
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Port, Spec, WorkloadSpec
 from skep.model.state import Record
-from skep.model.views import Caller, FieldView
+from skep.model.views.views import Caller, FieldView
 from skep.specs.canonical import to_json
 from tests.controller.commands.test_commands import at_a_desk
 from tests.controller.desk import Desk, file

@@ -7,11 +7,11 @@ import pytest
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.status.replica_views import Now, hosts_of, names_of
 from skep.controller.status.views import described, key_view
-from skep.model.engine import ClusterKind, ClusterSnapshot, Container, EngineState
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Container, EngineState
 from skep.model.plan import ActionKind, Plan, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import ActionFailure, Entry, Ledger, Record
-from skep.model.views import KeyView, MemberView
+from skep.model.views.views import KeyView, MemberView
 from tests.controller.lab import WEB, Lab, document_of
 from tests.sim.loop import run
 

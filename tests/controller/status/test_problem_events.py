@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from skep.controller.status.overview.problem_events import BURST, ProblemEvents, with_routine
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 
 LOST = ProblemView("node/1", Attention.UNDER_WAY, "node", "1", "w1", "MachineLost", "machine lost", services=("web",))
 STUCK = replace(LOST, attention=Attention.NEEDS_YOU, command="skep status")

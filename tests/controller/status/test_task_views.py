@@ -12,10 +12,10 @@ from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import STOPPED
 from skep.controller.workloads.swarm.workload import ServiceWorkload
-from skep.model.engine import Task
+from skep.model.docker.engine import Task
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.model.state import Record
-from skep.model.views import MemberView
+from skep.model.views.views import MemberView
 from skep.planner.explain.forecast import NOT_REPLACED
 from skep.store.memory import MemoryStore
 from tests.api.front_double import WORKLOAD

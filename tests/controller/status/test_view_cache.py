@@ -6,7 +6,7 @@ from dataclasses import replace
 from skep.controller.repository.specs import Author, SpecCatalog
 from skep.controller.status.views import MADE_AT_ONCE, ViewCache
 from skep.model.spec import Key, Kind
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore
 from tests.controller.values import WEB, WORKERS

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.store.backup import STORE
 from tests.e2e.guides import OWN_SERVER, ROOT, S3, commands, snippet
 from tests.e2e.proxied import ProxiedSkep

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skep.docker.node_image import example_entries
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.builds import BUILD_PREFIX
 from tests.e2e.proxied import ProxiedSkep
 from tests.engines import postgres
 from tests.engines.host import host_engine

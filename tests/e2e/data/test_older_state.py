@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import TARGET_LABEL, VOLUME_LABEL
+from skep.model.restic.restic import TARGET_LABEL, VOLUME_LABEL
 from tests.e2e.data.test_backup_faults import FOLDER, held_at
 from tests.e2e.data.test_backups import advised
 from tests.e2e.machine import ask

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.docker.node_image import RESTIC_IMAGE
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.data.test_backup_guide import CREATE_SECRETS, REPOSITORY, Reader, reader
 from tests.e2e.stacks.test_stacks import WAIT
 from tests.e2e.waiting import eventually

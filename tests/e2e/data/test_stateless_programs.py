@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from skep.docker.node_image import example_entries
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.stacks.test_outside_swarm import INIT, WAIT
 from tests.e2e.waiting import eventually

@@ -6,7 +6,7 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from skep.model.images import EXAMPLE_IMAGE
+from skep.model.docker.images import EXAMPLE_IMAGE
 from tests.e2e.hosts.test_own_hosts import groups
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually

@@ -11,7 +11,7 @@ from skep.installation.builds.guard import BuildGuard
 from skep.installation.hosts import ssh_host
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.errors import RejectedError
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 from skep.planner.doctor import output
 from skep.planner.doctor.requests import DISK_SCRIPT
 from skep.specs.endpoints import ssh_target

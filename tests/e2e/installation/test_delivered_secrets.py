@@ -12,7 +12,7 @@ import pytest
 from skep.cli.client import Client
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.installation.server_settings import read_settings
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.planner.backups.job_keys import USER
 from tests.e2e.data.test_backup_guide import FOUND
 from tests.e2e.proxied import ProxiedSkep

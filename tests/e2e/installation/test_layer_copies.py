@@ -13,9 +13,9 @@ from skep.controller.builds.exports import SharedExports
 from skep.controller.builds.image_copy import ImageCopy
 from skep.docker.endpoints import Access
 from skep.docker.engine import DockerEngine, DockerEngines
-from skep.model.build_record import image_of
+from skep.model.builds.build_record import image_of
+from skep.model.builds.layers import CopiedBuild, CopiedBuilds, is_temporary
 from skep.model.errors import RejectedError
-from skep.model.layers import CopiedBuild, CopiedBuilds, is_temporary
 from skep.system.clock import SystemClock
 from skep.system.ssh.connections import Ssh
 from tests.e2e.laptop import Laptop, laptop

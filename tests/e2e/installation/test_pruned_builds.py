@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.engine import DockerEngine
-from skep.model.build_record import image_of
+from skep.model.builds.build_record import image_of
 from tests.e2e.installation.test_buildx import bake_of, make_context
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.waiting import eventually

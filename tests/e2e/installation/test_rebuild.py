@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.laptop import Laptop
 from tests.e2e.sets.test_databases import SERVER
 from tests.engines import postgres, restic

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.node_image import EXAMPLE_IMAGE
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.installation.test_deploy import STACK, commit, git, running
 from tests.e2e.installation.test_rebuild import SETTINGS
 from tests.e2e.laptop import NAME, Laptop

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.guides import S3
 from tests.e2e.laptop import Laptop
 from tests.e2e.waiting import eventually

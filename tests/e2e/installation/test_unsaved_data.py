@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.node_image import Entry, example_entries
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.waiting import eventually
 from tests.engines import debian, postgres, restic

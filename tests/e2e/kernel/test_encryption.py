@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from skep.model.images import EXAMPLE_IMAGE
+from skep.model.docker.images import EXAMPLE_IMAGE
 from tests.e2e.laptop import Laptop
 from tests.e2e.waiting import eventually, phase
 from tests.engines.ssh_hosts import SshHost

@@ -3,7 +3,7 @@
 import pytest
 from bench.offline import NEW, OLD, STACK, steps
 
-from skep.model.images import alias
+from skep.model.docker.images import alias
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
 from tests.e2e.waiting import eventually

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.doctor import PROBE_LABEL, Check
-from skep.model.images import EXAMPLE_IMAGE, alias
+from skep.model.docker.images import EXAMPLE_IMAGE, alias
+from skep.model.doctor.doctor import PROBE_LABEL, Check
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask, docker
 from tests.e2e.skep import SKEP

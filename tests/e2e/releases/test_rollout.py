@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.images import normal
+from skep.model.docker.images import normal
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from skep.docker.node_image import build_example_image
-from skep.model.images import ALIAS_PREFIX
+from skep.model.docker.images import ALIAS_PREFIX
 from tests.e2e.failover_servers import Server, etcd_route, leader_of, others, running_servers
 from tests.e2e.lasting_faults import made_machines
 from tests.e2e.machine import ask, docker

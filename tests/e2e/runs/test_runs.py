@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.runs import RUN_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import docker
 from tests.e2e.proxied import IMAGE

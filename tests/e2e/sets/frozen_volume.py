@@ -15,11 +15,11 @@ from pathlib import Path
 from uuid import uuid4
 
 from skep.docker.node_image import RESTIC_IMAGE
-from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
-from skep.model.logs import LogLine
-from skep.model.restic import JobState, Order, Repository
-from skep.model.runs import RunState, Verdict
-from skep.model.transfers import (
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import JobState, Order, Repository
+from skep.model.runs.runs import RunState, Verdict
+from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
+from skep.model.volume_backups.transfers import (
     Parent,
     StackVolumesRequest,
     StoredTransfer,

@@ -9,12 +9,12 @@ from functools import partial
 from pathlib import Path
 
 from skep.model.app_jobs import AppRole
-from skep.model.database_images import server_in
-from skep.model.databases import KNOWN_RECIPES, SERVERS, Database, database_named
-from skep.model.downloads import Download
-from skep.model.logs import LogLine
-from skep.model.restic import Done
+from skep.model.databases.database_images import server_in
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS, Database, database_named
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Done
 from skep.model.stack import ServiceOptions
+from skep.model.stack_backups.downloads import Download
 from skep.planner.sets import recipes
 from skep.planner.sets.app_requests import COMMAND_SCRIPT, FOLDER
 from skep.planner.sets.downloads import with_load

@@ -12,7 +12,7 @@ from itertools import count
 import pytest
 
 from skep.docker.node_image import SEARCH, Entry, restic_entries
-from skep.model.restic import CACHE_VOLUME, HELPER_IMAGE
+from skep.model.restic.restic import CACHE_VOLUME, HELPER_IMAGE
 from tests.e2e.installation.test_rebuild import SETTINGS, WAIT, inside
 from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.sets.one_host import REPOSITORY

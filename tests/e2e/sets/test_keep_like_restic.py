@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from skep.model.backup_policy import Keep
-from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.restic import Listing
+from skep.model.restic.backup_sets import BackupSet, SetReason
+from skep.model.restic.restic import Listing
 from skep.planner.sets.retention import Retention, snapshots_to_forget
 from tests.engines import restic
 

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import Contents
-from skep.model.restic import Done
+from skep.model.databases.databases import Contents
+from skep.model.restic.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
 from tests.e2e.sets.lab import MYSQL, MYSQLDUMP_9_7, SCHEMAS, FailedError, Lab, Server

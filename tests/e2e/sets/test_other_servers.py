@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import Contents
-from skep.model.restic import Done
+from skep.model.databases.databases import Contents
+from skep.model.restic.restic import Done
 from skep.planner.sets.app_requests import COMMAND_SCRIPT
 from tests.e2e import guides
 from tests.e2e.sets.lab import MYSQL, FailedError, Lab

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from skep.model.restic import CACHE_VOLUME
+from skep.model.restic.restic import CACHE_VOLUME
 from skep.system.ssh.freezer import SshFreezer
 from tests.e2e.sets.frozen_volume import FrozenVolume
 from tests.engines import restic

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.installation.test_rebuild import SETTINGS, WAIT, inside
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.test_tutorial import IN_TERMINAL

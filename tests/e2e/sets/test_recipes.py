@@ -4,8 +4,8 @@ import pytest
 import yaml
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import KNOWN_RECIPES, Contents
-from skep.model.restic import Done
+from skep.model.databases.databases import KNOWN_RECIPES, Contents
+from skep.model.restic.restic import Done
 from skep.model.stack import ServiceOptions
 from skep.planner.sets import recipes
 from tests.e2e.sets.conftest import RECIPES as OLD_RECIPES

@@ -12,7 +12,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.engines import conda, postgres, restic
 from tests.engines.host import NAME_SERVER
 from tests.engines.pebble import pebble

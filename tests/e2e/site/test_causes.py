@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.installation.test_rebuild import SETTINGS, inside
 from tests.e2e.laptop import Laptop
 from tests.e2e.laptop import laptop as new_laptop

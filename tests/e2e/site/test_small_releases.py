@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.builds import BUILD_PREFIX
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.installation import DOMAIN
 from tests.e2e.site.internet import internet

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.site.customers import Customers, visiting
 from tests.e2e.site.installation import Site
 from tests.e2e.waiting import eventually, phase

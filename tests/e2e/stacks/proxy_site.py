@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.model.domains import ROUTER_HEADER
+from skep.model.domains.domains import ROUTER_HEADER
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.host import NAME_SERVER, host_engine

@@ -12,7 +12,7 @@ import trustme
 
 from skep.docker.node_image import Entry, example_entries
 from skep.installation.proxy_stack import proxy_stack
-from skep.model.domains import router_mark, router_name
+from skep.model.domains.domains import router_mark, router_name
 from tests.e2e.stacks.proxy_site import Site, proxy_site
 from tests.e2e.waiting import eventually
 from tests.engines import debian

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from skep.installation.proxy_stack import proxy_stack
-from skep.model.domains import router_mark
+from skep.model.domains.domains import router_mark
 from tests.e2e.proxied import IMAGE
 from tests.e2e.stacks.proxy_site import Site, proxy_site
 from tests.e2e.waiting import eventually

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from skep.installation.proxy_stack import proxy_stack
-from skep.model.holds import CLOSED_NAME, HOLD_HEADER
+from skep.model.domains.held_requests import CLOSED_NAME, HOLD_HEADER
 from tests.e2e.stacks.notes.application import ADMIN, CRASHING, DOMAIN, PORT, STACK, admin_service, build_image
 from tests.e2e.stacks.notes.one_node import NotesOnOneNode, notes_on_one_node
 from tests.e2e.stacks.notes.visitors import ADMIN_FROM_OFFICE, ADMIN_FROM_STREET, UPGRADE, connect, login, visiting

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.alerts import Message, Notice, Outbox, Receiver, ReceiverKind, Topic
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.alerts.outbox import KEPT_MAX, TEXT_MAX, Findings, collect, compose, retry_after_s, watch
 from skep.store.documents import RECORD_BYTES_MAX, decode, encode
 from tests.planner.alerts.samples import NOON_S

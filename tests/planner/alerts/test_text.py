@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from skep.model.alerts import Alert, AlertState, DomainState, Message, Notice
-from skep.model.urls import UrlState
+from skep.model.domains.urls import UrlState
 from skep.planner.alerts.outbox import TEXT_MAX
 from skep.planner.alerts.text import inert, text_of, title_of
 from tests.planner.alerts.samples import HOSTILE, MARKUP, NODE_DOWN, NOON_S, message

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from skep.model.engine import Compute, Node, Service
+from skep.model.docker.engine import Compute, Node, Service
 from skep.model.json import JsonObject
-from skep.model.volumes import with_pins, with_volumes
+from skep.model.volumes.volumes import with_pins, with_volumes
 
 NODE = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")
 

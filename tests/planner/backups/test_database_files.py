@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.model.backup_sets import BackupSet, Part
-from skep.model.database_images import major_of, server_in
+from skep.model.databases.database_images import major_of, server_in
+from skep.model.restic.backup_sets import BackupSet, Part
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.planner.backups.database_files import SavedFiles, can_read, file_notes, files_in_set
 from skep.planner.backups.members import Member

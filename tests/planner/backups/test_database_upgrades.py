@@ -4,7 +4,7 @@ from typing import get_args
 
 import pytest
 
-from skep.model.database_images import USUAL_PORTS, Server, major_of, official_twin
+from skep.model.databases.database_images import USUAL_PORTS, Server, major_of, official_twin
 from skep.planner.backups.database_upgrades import UPGRADE_RULES, cannot_read
 
 

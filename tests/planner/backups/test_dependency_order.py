@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents, StackService
-from skep.model.transfers import Dependant
+from skep.model.volume_backups.transfers import Dependant
 from skep.planner.backups import dependency_order, steps, transitions
 from skep.planner.backups.observation import VolumeUser
 from tests.planner.backups.test_steps import NOW_S, STOPPED, UP, at, seen

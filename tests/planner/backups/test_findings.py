@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.restic import Check, Done, Repository
-from skep.model.transfers import StoredTransfer, StoredTransfers, TransferItem
-from skep.model.upkeep import Chore, Loss
+from skep.model.restic.restic import Check, Done, Repository
+from skep.model.restic.upkeep import Chore, Loss
+from skep.model.volume_backups.transfers import StoredTransfer, StoredTransfers, TransferItem
 from skep.planner.backups.problems import loss_problems
 from skep.planner.backups.repository_health import address_of, lost_id, with_damage
 from skep.planner.backups.upkeep import (

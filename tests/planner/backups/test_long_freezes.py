@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.freezes import LongFreeze
+from skep.model.volume_backups.freezes import LongFreeze
 from skep.planner.backups.long_freezes import cause_text, remedy_text
 
 MIB = 2**20

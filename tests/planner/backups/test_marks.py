@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Task
-from skep.model.service_stop import with_stop
-from skep.model.transfers import (
+from skep.model.docker.engine import Task
+from skep.model.swarm.service_stop import with_stop
+from skep.model.volume_backups.transfers import (
     OldCopy,
     StoredTransfer,
     StoredTransfers,

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.freezes import FreezeReport, FreezeState
-from skep.model.restic import Cause, JobFailure, JobState, Snapshot, SnapshotKind
-from skep.model.transfers import (
+from skep.model.restic.restic import Cause, JobFailure, JobState, Snapshot, SnapshotKind
+from skep.model.volume_backups.freezes import FreezeReport, FreezeState
+from skep.model.volume_backups.transfers import (
     Parent,
     StackVolumesRequest,
     StoredTransfers,

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.engine import Compute, Node, Service, Task
+from skep.model.docker.engine import Compute, Node, Service, Task
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Cause, JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
+from skep.model.restic.restic import Cause, JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     OldCopy,
     StoredTransfer,
     TransferItem,
@@ -21,7 +21,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
-from skep.model.volumes import Pin, without_pins
+from skep.model.volumes.volumes import Pin, without_pins
 from skep.planner.backups import plans
 from skep.planner.backups.observation import TransferObservation, VolumeUser
 from skep.planner.backups.plans import EngineVolumes, TransferRoute

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import BackupPolicy, Keep
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import Mount, Restart, WorkloadSpec
-from skep.model.volumes import Pin, VolumeSite, VolumeState
+from skep.model.volumes.volumes import Pin, VolumeSite, VolumeState
 from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 
 POLICY = BackupPolicy("offsite", "0 3 * * *")

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 import pytest
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.overview import Attention, ProblemView
-from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRecord, TransferState
 from skep.planner.backups.lost_nodes import restore_commands, with_backups
 from skep.planner.backups.problems import volume_problems
 from skep.planner.volumes.pins import waiting

@@ -3,9 +3,9 @@
 import json
 from dataclasses import replace
 
-from skep.model.logs import LogLine
-from skep.model.restic import Backup, Order
-from skep.model.transfers import StoredTransfer, Transfer, TransferItem, TransferKind, TransferStep
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Backup, Order
+from skep.model.volume_backups.transfers import StoredTransfer, Transfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups import restic_output
 from skep.planner.backups.progress import Count, StepCounts, counted, sum_of
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import AnonymousMount, ContainerFiles
+from skep.model.doctor.doctor import AnonymousMount, ContainerFiles
 from skep.model.json import JsonObject
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.unsaved.reports import mount_report

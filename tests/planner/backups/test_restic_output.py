@@ -4,9 +4,20 @@ import json
 
 import pytest
 
-from skep.model.logs import LogLine
-from skep.model.restic import Backup, Cause, Check, JobFailure, ListSnapshots, Order, Prune, Pruned, Repository, Restore
-from skep.model.runs import RunState, Verdict
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import (
+    Backup,
+    Cause,
+    Check,
+    JobFailure,
+    ListSnapshots,
+    Order,
+    Prune,
+    Pruned,
+    Repository,
+    Restore,
+)
+from skep.model.runs.runs import RunState, Verdict
 from skep.planner.backups.restic_output import (
     failure,
     lacks_only_deleted_files,

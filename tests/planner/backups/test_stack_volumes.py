@@ -6,8 +6,14 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.restic import Space
-from skep.model.transfers import StackVolumesRequest, StoredTransfer, TransferItem, TransferKind, TransferRecord
+from skep.model.restic.restic import Space
+from skep.model.volume_backups.transfers import (
+    StackVolumesRequest,
+    StoredTransfer,
+    TransferItem,
+    TransferKind,
+    TransferRecord,
+)
 from skep.planner.backups import stack_volumes
 from skep.planner.volumes.pins import VolumePresence
 from tests.planner.backups.swarms import node

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from skep.model import restic
-from skep.model.backup_sets import SetName
-from skep.model.restic import Cause, Done, JobFailure, JobState, Snapshot, SnapshotKind, Space
+from skep.model.restic import restic
+from skep.model.restic.backup_sets import SetName
+from skep.model.restic.restic import Cause, Done, JobFailure, JobState, Snapshot, SnapshotKind, Space
 from skep.model.stack import Dependency
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     Dependant,
     StoredJob,
     StoredTransfer,

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Compute, Node, Service, Task
+from skep.model.docker.engine import Compute, Node, Service, Task
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackOrigin
 from skep.model.state import Health, Member, MoveAdvice
-from skep.model.volumes import with_volumes
+from skep.model.volumes.volumes import with_volumes
 from skep.planner.backups.targets import after_move, movable, name_of, targets
 from skep.planner.data_holds import explain_hold
 from skep.planner.volumes.changes import VolumeSurvey, survey_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
+from skep.model.doctor.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.unsaved import DataFolder

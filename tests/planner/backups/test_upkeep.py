@@ -4,10 +4,10 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, Keep
-from skep.model.overview import Attention
-from skep.model.restic import Cause, Check, Done, JobFailure, Outcome, Repository
-from skep.model.transfers import Transfer, TransferKind
-from skep.model.upkeep import Chore, UpkeepRecord
+from skep.model.restic.restic import Cause, Check, Done, JobFailure, Outcome, Repository
+from skep.model.restic.upkeep import Chore, UpkeepRecord
+from skep.model.views.overview import Attention
+from skep.model.volume_backups.transfers import Transfer, TransferKind
 from skep.planner.backups.problems import repository_problems
 from skep.planner.backups.upkeep import (
     DAY_S,

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.build_record import image_of
-from skep.model.cleaning import HeldImage
-from skep.model.disks import DiskUse
-from skep.model.saved_builds import BuildBackupRecord
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.builds.build_record import image_of
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.disks.cleaning import HeldImage
+from skep.model.disks.disks import DiskUse
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
 from skep.planner.disks import room
 from skep.planner.disks.builds import backup_needs
 

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.cleaning import HeldImage, Keep, NeededImage
-from skep.model.engine import Container, Service
-from skep.model.images import alias
+from skep.model.disks.cleaning import HeldImage, Keep, NeededImage
+from skep.model.docker.engine import Container, Service
+from skep.model.docker.images import alias
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.json import JsonObject
-from skep.model.lookups import LookupFailure, RegistryError
 from skep.planner.disks.images import (
     Answers,
     Lookup,

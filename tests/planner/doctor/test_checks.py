@@ -6,10 +6,10 @@ from itertools import combinations
 
 import pytest
 
-from skep.model.doctor import Check, CheckResult, Finding, NodeReport, Validity
-from skep.model.engine import Node
-from skep.model.logs import SECOND_NS, LogLine
-from skep.model.stack_objects import ClusterObject
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding, NodeReport, Validity
+from skep.model.logs.logs import SECOND_NS, LogLine
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.doctor import output, subnets
 from skep.planner.doctor.node_checks import DAY_S, Context, Home, node_findings
 from skep.planner.doctor.output import ClockBounds

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.databases import is_within
-from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
-from skep.model.engine import Container
-from skep.model.logs import LogLine
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Container
+from skep.model.doctor.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
+from skep.model.logs.logs import LogLine
 from skep.model.unsaved import ListedFile
 from skep.planner.doctor.mounts import HOST_SCRIPT, MOUNTS_SCRIPT, container_files
 from skep.planner.doctor.requests import FIND_DATA

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import Check, Finding, NoReport, Obstacle
-from skep.model.host_networks import free_pool, ranges, routed
+from skep.model.doctor.doctor import Check, Finding, NoReport, Obstacle
+from skep.model.hosts.host_networks import free_pool, ranges, routed
 from skep.planner.doctor import output
 from skep.planner.doctor.network_checks import firewall_advice, network_findings, public
 from skep.planner.doctor.requests import NETWORK_SCRIPT

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.doctor.public_traffic import traffic_findings
 from skep.planner.doctor.subnets import Usage, User
 from tests.planner.doctor.test_checks import NODE, network

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Compute, Node, Service, Task
+from skep.model.docker.engine import Compute, Node, Service, Task
 from skep.model.json import JsonObject
-from skep.model.nodes import DRAIN_LABEL, Availability, availability_of
-from skep.model.service_drain import OWN_LABELS, with_nodes_excluded
-from skep.model.volumes import with_pins, with_volumes
+from skep.model.swarm.nodes import DRAIN_LABEL, Availability, availability_of
+from skep.model.swarm.service_drain import OWN_LABELS, with_nodes_excluded
+from skep.model.volumes.volumes import with_pins, with_volumes
 from skep.planner.explain.drain_effects import drain_effects, harm
 
 A = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")

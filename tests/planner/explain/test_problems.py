@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from skep.model.nodes import Drain
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Remedy
 from skep.model.plan import Cause, Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
-from skep.model.views import KeyView
+from skep.model.swarm.nodes import Drain
+from skep.model.views.overview import Attention, ClusterSummary, NodeState, NodeSummary, Remedy
+from skep.model.views.views import KeyView
 from skep.planner.explain.object_problems import (
     AutomaticStep,
     ObjectFacts,

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from skep.cli import parser
-from skep.model.overview import ProblemView
 from skep.model.suggest import SiteKind
+from skep.model.views.overview import ProblemView
 from skep.planner.explain.object_problems import ObjectFacts, object_problems
 from skep.planner.explain.reasons import OTHER_RULES, RULES, SIDE_RULES
 from tests.planner.explain.test_problems import WORKERS, view

@@ -1,7 +1,7 @@
 """Service specs for the tests of holds."""
 
-from skep.model.proxy_settings import FILES_FLAG, OWN_NAMES_OPTION, QUICK_RELOAD_FLAG, TRANSPORTS_FILE
-from skep.model.routers import router_labels
+from skep.model.domains.proxy_settings import FILES_FLAG, OWN_NAMES_OPTION, QUICK_RELOAD_FLAG, TRANSPORTS_FILE
+from skep.model.domains.routers import router_labels
 from skep.model.stack import ServiceOptions
 
 SHOP = ServiceOptions(domains=("shop.test",), port=8080)

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.domains import router_name
+from skep.model.domains.domains import router_name
 from skep.planner.holds.obstacles import FOREIGN_ROUTING, NEW_ROUTING, NO_PROXY, OPTED_OUT, has_blackout, hold_obstacle
 from skep.planner.holds.routers import QUIET, hold_spec
 from tests.planner.holds.specs import CONTAINER, SHOP, proxy, service

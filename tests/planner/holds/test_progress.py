@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.engine import Task
+from skep.model.docker.engine import Task
 from skep.planner.holds.progress import Look, is_over, with_update
 from tests.fakes.services import BUSY_SECRETS
 

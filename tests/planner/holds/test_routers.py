@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from skep.model.domains import router_name
-from skep.model.passwords import password_digest
+from skep.model.domains.domains import router_name
+from skep.model.domains.passwords import password_digest
 from skep.planner.holds.routers import BUSY, LIVELY, QUIET, hold_spec, pace_for
 from skep.planner.stacks.routes import Definition, priority_of, reachable
 from tests.planner.holds.specs import SHOP, service

@@ -4,8 +4,8 @@ import math
 
 import pytest
 
-from skep.model.kept_logs import LogIndex
-from skep.model.logs import SECOND_NS, LogWarning
+from skep.model.logs.kept_logs import LogIndex
+from skep.model.logs.logs import SECOND_NS, LogWarning
 from skep.planner.logs.gaps import (
     Gap,
     Lifetime,

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import EngineInfo, Node, Service, Task
-from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.model.docker.engine import EngineInfo, Node, Service, Task
+from skep.model.hosts.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.json import JsonObject
 from skep.model.maintenance import (
     Maintenance,
@@ -22,8 +22,8 @@ from skep.model.maintenance import (
     Visit,
     Work,
 )
-from skep.model.runs import RUN_LABEL
-from skep.model.service_drain import OWN_LABELS
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.swarm.service_drain import OWN_LABELS
 from skep.planner.explain.drain_effects import drain_effects
 from skep.planner.maintenance import checks, holds, plans, published_ports, spreading, steps
 from skep.planner.maintenance.steps import RoundFacts, Wait, WaitTimer

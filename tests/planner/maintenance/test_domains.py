@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Node, Service, Task
+from skep.model.docker.engine import Node, Service, Task
+from skep.model.domains.urls import DomainView, ProxyView, UrlState, UrlView
 from skep.model.json import JsonObject
 from skep.model.maintenance import NodeOutage, Round, RoundNode, RoundStep, Route, StoredRound, Work
-from skep.model.urls import DomainView, ProxyView, UrlState, UrlView
 from skep.planner.maintenance import steps
 from skep.planner.maintenance.domains import domain_outages, working_routes
 from skep.planner.maintenance.steps import RoundFacts, Wait

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import ClusterKind, Container, EngineState
+from skep.model.docker.engine import ClusterKind, Container, EngineState
 from skep.model.spec import FileRef, Mount, Port, Restart, Rolling, WorkloadSpec
 from skep.model.state import Health, Life
 from skep.planner.render.container_spec import (

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Mount, Port, Resources, WorkloadSpec
 from skep.planner.render.docker_limits import faults_on
 

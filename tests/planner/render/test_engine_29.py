@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.addresses import normal_address
+from skep.model.formats.addresses import normal_address
 from skep.planner.render import container_spec, service_spec, stack_service
 from tests.planner.render.test_service_adoption import LIVE, followed
 

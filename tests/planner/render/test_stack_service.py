@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Node, PinnedImage, Service
+from skep.model.docker.engine import Node, PinnedImage, Service
 from skep.model.json import object_at, value_at
-from skep.model.service_drain import with_nodes_excluded
 from skep.model.stack import IMAGE_LABEL, StackService
-from skep.model.views import FieldView
+from skep.model.swarm.service_drain import with_nodes_excluded
+from skep.model.views.views import FieldView
 from skep.planner.render.service_spec import Names
 from skep.planner.render.stack_service import ServiceChange, differences, service_change, update_spec, with_ids
 from skep.specs.stack_service import workload_of

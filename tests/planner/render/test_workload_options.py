@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import ClusterKind, EngineState
+from skep.model.docker.engine import ClusterKind, EngineState
 from skep.model.errors import InvalidError
 from skep.model.json import JsonObject
 from skep.model.spec import WorkloadSpec

@@ -1,6 +1,6 @@
 """The job that is copied from a workload's container."""
 
-from skep.model.runs import JOB_LABEL, RUN_LABEL, Run, RunState, StoredRun
+from skep.model.runs.runs import JOB_LABEL, RUN_LABEL, Run, RunState, StoredRun
 from skep.model.spec import HealthCheck, NetworkAttachment, Port, WorkloadSpec
 from skep.planner.render.container_spec import render
 from skep.planner.runs.copies import container_job

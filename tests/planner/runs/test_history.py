@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.model.runs import Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
+from skep.model.runs.runs import Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
 from skep.model.spec import WorkloadSpec
 from skep.planner.runs.history import READING_S, name_of, new_run, surplus, unresolved_failure, with_run
 

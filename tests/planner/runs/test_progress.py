@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Node, Task
-from skep.model.runs import Run, RunFailure, RunState, Stage, StoredRun, Verdict
+from skep.model.docker.engine import Node, Task
+from skep.model.runs.runs import Run, RunFailure, RunState, Stage, StoredRun, Verdict
 from skep.planner.runs.history import unresolved_failure
 from skep.planner.runs.progress import ended, observed, task_parts
 

@@ -6,9 +6,9 @@ import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_policy import StackPolicy
-from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import RefusedError
 from skep.model.json import list_at, object_at, value_at
+from skep.model.restic.backup_sets import BackupSet, Part
 from skep.model.sandboxes import SANDBOX_LABEL, Sandbox
 from skep.model.spec import StackSpec
 from skep.planner.backups.members import CoveredStack, members_of, services_of

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import BackupSet, Part
-from skep.model.durations import age_limit_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.restic import Listing
-from skep.model.sets import SavedDump, StackPartView, StackTransfer, StackTransferKind
+from skep.model.formats.durations import age_limit_text
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import Listing
+from skep.model.stack_backups.stack_transfers import SavedDump, StackPartView, StackTransfer, StackTransferKind
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.backups.lost_nodes import part_backups, with_backups
 from skep.planner.backups.members import ExcludedMount, Exclusion, Member, Membership
 from skep.planner.sets.ages import backup_ages

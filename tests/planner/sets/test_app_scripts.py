@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 from skep.planner.sets.app_outcomes import measurement
 from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT, CUT_CODE, EMPTY_CODE, LINK_CODE, NO_ROOM_CODE
 

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.sets import (
+from skep.model.formats.timetable import timetable
+from skep.model.stack_backups.stack_transfers import (
     StackPartView,
     StackTransferKind,
     StackTransferRecord,
@@ -15,8 +16,7 @@ from skep.model.sets import (
     StoredStackTransfer,
     StoredStackTransfers,
 )
-from skep.model.timetable import timetable
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     StackVolumesRequest,
     StoredJob,
     StoredTransfer,

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from skep.model.backup_sets import BackupSet, Part, SetReason
-from skep.model.engine import Node
-from skep.model.restic import Listing
+from skep.model.docker.engine import Node
+from skep.model.restic.backup_sets import BackupSet, Part, SetReason
+from skep.model.restic.restic import Listing
 from skep.planner.backups.restic_tags import dump_tags, listing_of, seal_tags
 from skep.planner.volumes.first_use import NewVolume, search_of
 

@@ -7,10 +7,10 @@ import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_policy import BackupPolicy, StackPolicy
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions, StackContents, StackData, StackService
-from skep.model.volumes import Pin
+from skep.model.volumes.volumes import Pin
 from skep.planner.sets.gaps import ClusterContents, gaps
 from tests.sim.stack_files import service, shop
 

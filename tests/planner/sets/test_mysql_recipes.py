@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from skep.model.app_jobs import AppRole
-from skep.model.databases import KNOWN_RECIPES, SERVERS
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS
 from skep.model.stack import ServiceOptions
 from skep.planner.sets.app_requests import app_service, original_of
 from skep.planner.sets.recipes import command_of

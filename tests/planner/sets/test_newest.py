@@ -5,10 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing
-from skep.model.sets import SavedDump, StackTransfer, StackTransferKind, StackTransferRecord, StackTransferRequest
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import Listing
+from skep.model.stack_backups.stack_transfers import (
+    SavedDump,
+    StackTransfer,
+    StackTransferKind,
+    StackTransferRecord,
+    StackTransferRequest,
+)
 from skep.planner.sets.lost_hosts import LostHostChoice
 from skep.planner.sets.newest import newest_data, other_images_advice, two_times_warnings
 

@@ -3,9 +3,9 @@
 import pytest
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import Listing
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.sets.choice import chosen_set

@@ -7,7 +7,7 @@ import pytest
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_policy import StackPolicy
 from skep.model.spec import Mount, StackSpec, WorkloadSpec
-from skep.model.volumes import Pin
+from skep.model.volumes.volumes import Pin
 from skep.planner.backups.dependency_order import graph_of
 from skep.planner.backups.members import Exclusion, Member, members_of
 from skep.planner.backups.policy_checks import ClusterFacts

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.sets import (
+from skep.model.stack_backups.stack_transfers import (
     Proof,
     StackPartView,
     StackTransfer,
@@ -14,9 +14,9 @@ from skep.model.sets import (
     StoredStackTransfer,
     StoredStackTransfers,
 )
-from skep.model.transfers import TransferState
-from skep.model.volume_views import VolumeView
-from skep.model.volumes import VolumeState
+from skep.model.views.volume_views import VolumeView
+from skep.model.volume_backups.transfers import TransferState
+from skep.model.volumes.volumes import VolumeState
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.sets.due_times import schedules_of
 from skep.planner.sets.problems import stack_problems, with_stack

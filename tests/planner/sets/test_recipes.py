@@ -7,13 +7,18 @@ from pathlib import Path
 import pytest
 
 from skep.model.app_jobs import AppOrder, AppRole
-from skep.model.databases import KNOWN_RECIPES, Contents, contents_text, port_of, server_of
-from skep.model.downloads import Download
-from skep.model.logs import LogLine
-from skep.model.restic import Done
-from skep.model.runs import RunState, Verdict
-from skep.model.sets import StackPartView, StackTransfer, StackTransferKind, StoredStackTransfer
+from skep.model.databases.databases import KNOWN_RECIPES, Contents, contents_text, port_of, server_of
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Done
+from skep.model.runs.runs import RunState, Verdict
 from skep.model.stack import ServiceOptions
+from skep.model.stack_backups.downloads import Download
+from skep.model.stack_backups.stack_transfers import (
+    StackPartView,
+    StackTransfer,
+    StackTransferKind,
+    StoredStackTransfer,
+)
 from skep.planner.sets.app_outcomes import failure
 from skep.planner.sets.downloads import with_load
 from skep.planner.sets.plans import dump_bytes

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from skep.model.backup_policy import Keep, StackPolicy
-from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing, Snapshot, SnapshotKind
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.transfers import TransferState
+from skep.model.restic.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.sets.choice import chosen_set, passed_over, require_past
 from skep.planner.sets.retention import Retention, needed_sets, snapshots_to_forget
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from skep.model.sets import (
+from skep.model.stack_backups.stack_transfers import (
     StackPartView,
     StackStep,
     StackTransfer,
@@ -14,7 +14,7 @@ from skep.model.sets import (
     StoredStackTransfers,
     StoredStep,
 )
-from skep.model.transfers import TransferState
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.sets.records import with_change, with_transfer
 from skep.planner.sets.shrunk_dumps import DAY_S, backups_to_keep, shrinkage_problems
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import BackupSet
-from skep.model.restic import JobState, Snapshot, SnapshotKind
-from skep.model.sets import (
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import JobState, Snapshot, SnapshotKind
+from skep.model.stack_backups.stack_transfers import (
     StackPartView,
     StackStep,
     StackTransfer,
@@ -14,7 +14,7 @@ from skep.model.sets import (
     StoredStackTransfers,
     StoredStep,
 )
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     StackVolumesRequest,
     StoredTransfer,
     Transfer,

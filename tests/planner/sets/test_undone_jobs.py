@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Task
-from skep.model.runs import Run, RunState
-from skep.model.transfers import StoredTransfer, Transfer, TransferItem, TransferKind
-from skep.model.undone_jobs import RestoredBackup
+from skep.model.docker.engine import Task
+from skep.model.runs.runs import Run, RunState
+from skep.model.stack_backups.undone_jobs import RestoredBackup
+from skep.model.volume_backups.transfers import StoredTransfer, Transfer, TransferItem, TransferKind
 from skep.planner.sets.undone_jobs import JobFacts, after_restore, after_runs, after_undos, older_files_note, undoes
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_policy import Keep
-from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.restic import Repository
+from skep.model.restic.backup_sets import BackupSet, SetReason
+from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec
 from skep.planner.backups.host_folders import folder_faults
 from skep.planner.backups.members import members_of

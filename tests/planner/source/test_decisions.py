@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.commit import Commit, CommitInfo, CommitStack
-from skep.model.delivery import DeliveryView
-from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
+from skep.model.domains.urls import ANSWER_S
+from skep.model.source.commit import Commit, CommitInfo, CommitStack
+from skep.model.source.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
 from skep.model.spec import StackSpec
-from skep.model.urls import ANSWER_S
+from skep.model.stacks.delivery import DeliveryView
 from skep.planner.source.commits import accepted
 from skep.planner.source.progress import ABSENT, StackState, followed
 

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from skep.model.delivery import DeliveryView
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
+from skep.model.stacks.delivery import DeliveryView
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import needs_of, waves
 from skep.planner.stacks.routes import domains_of

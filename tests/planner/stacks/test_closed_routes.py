@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.passwords import password_digest
+from skep.model.domains.passwords import password_digest
 from skep.model.stack import ServiceOptions
 from skep.planner.holds.routers import QUIET, hold_spec
 from skep.planner.stacks.closed_routes import closed_notes, closed_routes, closed_spec

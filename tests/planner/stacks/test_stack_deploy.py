@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.stacks.deploy import (
     OBJECT_ERROR_S,
     TOLERATED_S,

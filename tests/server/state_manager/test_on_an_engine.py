@@ -12,7 +12,7 @@ import pytest
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from tests.e2e.waiting import eventually
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine, host_engine

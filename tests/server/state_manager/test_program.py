@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import InvalidError
 from skep.server.state_manager import Flags, main, reference_words, settings_of
 from tests.api.tls_certificates import Subject, TestAuthority

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from tests.api.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority
 from tests.server.state_manager.test_program import NOWHERE, WITHIN_S, Manager, managing
 

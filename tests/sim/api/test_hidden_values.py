@@ -19,7 +19,7 @@ from skep.api.app import create_api
 from skep.controller.control_plane import ControlPlane
 from skep.docker.decode import TaskAnswer, read_task
 from skep.model.alerts import Receiver, ReceiverKind, Topic
-from skep.model.engine import Task
+from skep.model.docker.engine import Task
 from skep.model.errors import (
     NotFoundError,
     NotReadyError,
@@ -29,13 +29,13 @@ from skep.model.errors import (
     SpecRefusedError,
     UnavailableError,
 )
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 from skep.model.machine import MemberHealth
-from skep.model.runs import RunRequest
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.runs.runs import RunRequest
 from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.state import Health
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile

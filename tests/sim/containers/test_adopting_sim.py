@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.state import AdoptedContainers
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import adopted_path, decode
 from tests.controller.values import WEB

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.state import ConditionType
 from tests.contract.workload_bed import IMAGE, Bed, engine_bed
 from tests.contract.workload_lives import lives

@@ -2,11 +2,11 @@
 
 import pytest
 
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.host import FakeContainer
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import AloneHost

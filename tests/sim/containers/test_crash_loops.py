@@ -4,7 +4,7 @@ import pytest
 
 from skep.cli.wait import Goal, judge
 from skep.model.spec import Key
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from tests.api.bodies import as_json
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour

@@ -1,9 +1,9 @@
 """Workloads of a plain Engine, after `docker swarm init` on that engine."""
 
 from skep.cli.tables import state_of
-from skep.model.overview import Attention
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
 from tests.cli.test_wait import as_json
 from tests.fakes.swarm import SimSwarm
 from tests.sim.container_run import farm

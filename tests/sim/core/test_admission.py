@@ -8,7 +8,7 @@ import pytest
 from skep.cli.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes.foreign import ForeignInstances
 from tests.sim.controller import Simulation, group, simulation, workers, workload

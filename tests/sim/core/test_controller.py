@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run

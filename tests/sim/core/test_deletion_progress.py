@@ -3,7 +3,7 @@
 import pytest
 
 from skep.cli.tables import state_of
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from tests.api.bodies import as_json
 from tests.sim.controller import managers, simulation, workload
 from tests.sim.loop import run

@@ -8,7 +8,7 @@ import pytest
 from skep.controller.workloads.swarm.stack_services import RECENT_IMAGE_S
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, SkepError
 from skep.model.spec import Key, Kind
-from skep.model.views import ApplyOptions, Caller, ChangeView, DryRun, PlanView
+from skep.model.views.views import ApplyOptions, Caller, ChangeView, DryRun, PlanView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import texts, workers, workload
 from tests.sim.stack_files import SHOP, request

@@ -1,8 +1,8 @@
 """Keys that are freed: their members stay as they are, nothing of skep's is left behind, and they can be reclaimed."""
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.store.documents import cluster_path, record_path
 from tests.controller.values import WEB, WORKERS
 from tests.sim.controller import Simulation, managers, simulation, workers, workload

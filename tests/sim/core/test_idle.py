@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.ports import Versioned
 from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, simulation, workload

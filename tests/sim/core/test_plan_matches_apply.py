@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView, PlanView
+from skep.model.views.views import PLAIN, ApplyOptions, Caller, ChangeView, PlanView
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.ports import Engine
 from tests.sim.core.test_world import simulated, swarm_of, until
 from tests.sim.world import World

@@ -9,7 +9,7 @@ import pytest
 from skep.controller.clusters.static import PROBE_WAIT_S
 from skep.controller.control_plane import ControlPlane
 from skep.controller.loop import cohorts
-from skep.model.engine import Container, EngineEvent, Node, Service
+from skep.model.docker.engine import Container, EngineEvent, Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from tests.sim.core.test_scale import played
 from tests.sim.large import LargeCluster, apply, delete, name_of

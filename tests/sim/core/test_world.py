@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import ConflictError, RejectedError, UnavailableError
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
-from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from tests.fakes.restic import REPOSITORY
 from tests.sim.database import VOLUME, Database
 from tests.sim.loop import as_test

@@ -3,10 +3,10 @@
 import asyncio
 from typing import Any
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import Key
 from skep.model.unsaved import KEPT_PREFIX, FillState
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from tests.fakes.container_files import TaskContainer, TaskFiles
 from tests.sim.stack_files import request
 from tests.sim.stack_project import Project, simulated

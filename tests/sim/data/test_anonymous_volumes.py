@@ -2,12 +2,12 @@
 
 import pytest
 
-from skep.model.doctor import Check
+from skep.model.doctor.doctor import Check
 from skep.model.errors import RefusedError
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import Key
-from skep.model.transfers import TransferRequest, TransferStep
-from skep.model.views import Caller
+from skep.model.views.views import Caller
+from skep.model.volume_backups.transfers import TransferRequest, TransferStep
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop
 from tests.sim.database import VOLUME
 

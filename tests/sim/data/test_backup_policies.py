@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind, TransferRequest, TransferState
-from skep.model.views import Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest, TransferState
 from tests.fakes.restic import REPOSITORY
 from tests.sim.controller import simulation, workload
 from tests.sim.data.backed_up import BackedUp, with_repository

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import TransferStep
+from skep.model.volume_backups.transfers import TransferStep
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, with_shop
 from tests.sim.database import VOLUME
 

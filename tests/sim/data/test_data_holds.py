@@ -7,10 +7,10 @@ import pytest
 
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions, Caller, DryRun
-from skep.model.volumes import with_volumes, without_pins
+from skep.model.views.overview import Attention
+from skep.model.views.views import ApplyOptions, Caller, DryRun
+from skep.model.volumes.volumes import with_volumes, without_pins
 from skep.planner.volumes.sites import pin_to
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore

@@ -4,8 +4,8 @@ import pytest
 
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind, TransferRequest
 from skep.model.unsaved import FillState
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.fakes.container_files import COPY_S
 from tests.sim.data.notes import ANN, SHOP, Notes, reach, with_notes
 from tests.sim.sets.application import BACKUP, DATA, UPLOADS, Application, with_application

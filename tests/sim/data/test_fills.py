@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.unsaved import KEPT_PREFIX
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.unsaved.keeping import KEPT_MAX
 from tests.fakes.container_files import COPY_S
 from tests.sim.data.notes import ANN, DATABASE, SHOP, Notes, with_notes

@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import BackupSet, SetName
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
-from skep.model.restic import Listing, Snapshot, SnapshotKind
-from skep.model.transfers import BackupSearch, TransferKind, TransferRequest, TransferState
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest
+from skep.model.restic.backup_sets import BackupSet, SetName
+from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import BackupSearch, TransferKind, TransferRequest, TransferState
 from skep.planner.volumes.first_use import NewVolume, held_pins, search_of
 from tests.fakes.restic import SECRET, Content, SimSnapshot
 from tests.planner.backups.swarms import node

@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.runs.helper_image import HelperImage
-from skep.model.lookups import LookupFailure
+from skep.model.docker.lookups import LookupFailure
 from skep.store.memory import MemoryStore
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World

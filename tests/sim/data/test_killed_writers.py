@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import KILLED_CODE
-from skep.model.overview import Attention
+from skep.model.docker.engine import KILLED_CODE
+from skep.model.views.overview import Attention
 from tests.sim.container_farm import Farm
 from tests.sim.data.backed_up import BackedUp, with_repository
 from tests.sim.data.test_transfers_on_engines import BACKUP, deploy, on_engines, result

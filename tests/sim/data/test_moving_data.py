@@ -4,11 +4,11 @@ import re
 
 import pytest
 
-from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
-from skep.model.transfers import TransferKind, TransferRequest, TransferState, TransferStep
-from skep.model.views import Caller, NodeChangeView, NodeView
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller, NodeChangeView, NodeView
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest, TransferState, TransferStep
+from skep.model.volumes.copy_marks import TRIAL_S
 from tests.fakes.restic import REPOSITORY
 from tests.sim import own_hosts
 from tests.sim.controller import workers, workload

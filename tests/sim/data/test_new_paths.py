@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from skep.model.engine import Image
+from skep.model.docker.engine import Image
 from skep.model.errors import RejectedError, SkepError, UnavailableError
-from skep.model.runs import RunRequest
-from skep.model.transfers import TransferKind, TransferState
+from skep.model.runs.runs import RunRequest
+from skep.model.volume_backups.transfers import TransferKind, TransferState
 from skep.planner.volumes.new_paths import may_create
 from skep.planner.volumes.pins import VolumePresence
 from skep.specs.compose.host import StackFolder

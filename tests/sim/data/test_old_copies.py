@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.transfers import TransferStep
+from skep.model.volume_backups.transfers import TransferStep
+from skep.model.volumes.copy_marks import TRIAL_S
 from tests.fakes.instances import Machine
 from tests.sim.controller import workers
 from tests.sim.data.test_transfers import ASKED, view, with_overview

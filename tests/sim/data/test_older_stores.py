@@ -2,12 +2,12 @@
 
 import pytest
 
-from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
-from skep.model.transfers import TransferStep
-from skep.model.views import ApplyOptions, Caller
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.overview import Attention
+from skep.model.views.views import ApplyOptions, Caller
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import TransferStep
+from skep.model.volumes.copy_marks import TRIAL_S
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import Content, writers
 from tests.sim.controller import workers

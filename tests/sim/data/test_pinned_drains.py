@@ -4,8 +4,8 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.json import list_at
-from skep.model.views import Caller
-from skep.model.volumes import constraint_of
+from skep.model.views.views import Caller
+from skep.model.volumes.volumes import constraint_of
 from tests.sim.database import VOLUME, Database, with_database
 
 

@@ -2,10 +2,10 @@
 
 import pytest
 
+from skep.model.docker.images import unaliased
 from skep.model.errors import RefusedError
-from skep.model.images import unaliased
 from skep.model.spec import Key
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from tests.sim.controller import workload
 from tests.sim.data.backed_up import BackedUp, with_repository
 from tests.sim.database import VOLUME

@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.restic import Cause
-from skep.model.upkeep import Chore, Setback
+from skep.model.restic.restic import Cause
+from skep.model.restic.upkeep import Chore, Setback
 from skep.planner.backups.upkeep import DAY_S, retry_s
 from tests.sim.data.backed_up import BackedUp, with_repository
 

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.model.images import alias
-from skep.model.lookups import LookupFailure
-from skep.model.restic import HELPER_IMAGE, Backup, Cause, Done, Init, Restore
+from skep.model.docker.images import alias
+from skep.model.docker.lookups import LookupFailure
+from skep.model.restic.restic import HELPER_IMAGE, Backup, Cause, Done, Init, Restore
 from tests.contract.restic_beds import SimBed, sim_bed
 from tests.contract.test_restic import cause, new_volume, saved
 from tests.fakes.restic import Content

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
-from skep.model.overview import Attention
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import ApplyOptions, Caller
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import REPOSITORY
 from tests.sim.data.backed_up import BackedUp, with_repository

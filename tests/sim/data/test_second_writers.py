@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.runs import RunRequest
+from skep.model.runs.runs import RunRequest
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.controller import Simulation
 from tests.sim.data.test_volume_checks import never_two, stored_in

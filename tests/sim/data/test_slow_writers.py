@@ -2,10 +2,10 @@
 
 import pytest
 
+from skep.model.docker.images import unaliased
 from skep.model.errors import RejectedError
-from skep.model.images import unaliased
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.data.test_volume_checks import stored_in
 from tests.sim.database import Database, with_database
 from tests.sim.stack_files import SHOP

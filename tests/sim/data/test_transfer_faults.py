@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.restic import Backup, Order
-from skep.model.transfers import TransferKind, TransferStep
+from skep.model.restic.restic import Backup, Order
+from skep.model.volume_backups.transfers import TransferKind, TransferStep
 from skep.planner.backups import orders, steps
 from skep.planner.backups.orders import order_of
 from skep.planner.backups.transitions import steps_of

@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError, UnavailableError
-from skep.model.restic import CACHE_VOLUME
-from skep.model.transfers import TransferRequest, TransferStep
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest
+from skep.model.restic.restic import CACHE_VOLUME
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import TransferRequest, TransferStep
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, SimRepository
 from tests.sim.data.transfer_run import BACKUP, MOVE, RESTORE, Shop, with_shop

@@ -7,14 +7,14 @@ from itertools import count
 import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
-from skep.model.copy_marks import TRIAL_S
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.overview import Attention
-from skep.model.runs import RunRequest
+from skep.model.runs.runs import RunRequest
 from skep.model.spec import Key
-from skep.model.transfers import TransferRequest, TransferStep
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest, VolumeView
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest, VolumeView
+from skep.model.volume_backups.transfers import TransferRequest, TransferStep
+from skep.model.volumes.copy_marks import TRIAL_S
 from skep.planner.backups.transitions import STALL_S
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import SECRET, STALE_S, Content, SimLock

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferStep
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferStep
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.container_farm import Farm
 from tests.sim.container_run import farm as simulated_farm

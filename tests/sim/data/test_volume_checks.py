@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from skep.specs.parse import SourceFile
 from tests.sim.controller import texts, workload
 from tests.sim.database import VOLUME, with_database

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.spec import Key
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeChangeView, VolumeRequest
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeChangeView, VolumeRequest
 from tests.fakes.swarm import SimNode
 from tests.sim.database import VOLUME, Database, with_database
 

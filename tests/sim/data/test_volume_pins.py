@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.model.errors import UnavailableError
-from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
 from skep.store.memory import MemoryStore
 from tests.sim.controller import managers, workers, workload
 from tests.sim.database import VOLUME, Database, with_database

@@ -9,9 +9,9 @@ from itertools import count
 from typing import Any
 
 from skep.model import leadership
-from skep.model.restic import HELPER_LABEL
-from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferStep
-from skep.model.volumes import Pin
+from skep.model.restic.restic import HELPER_LABEL
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferStep
+from skep.model.volumes.volumes import Pin
 from skep.planner.backups.reports import EMPTY_SNAPSHOT
 from skep.store.documents import decode, pin_path
 from tests.fakes.host import Host

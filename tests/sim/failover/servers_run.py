@@ -11,10 +11,10 @@ from unittest.mock import patch
 
 from skep.controller.leadership import election
 from skep.controller.loop import late_calls
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, decode, spec_path
 from tests.fakes.kernel import Timings

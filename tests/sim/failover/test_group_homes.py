@@ -11,9 +11,9 @@ from skep.cli import tables
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.leadership import Host
-from skep.model.overview import Attention
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller, KeyView
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller, KeyView
 from skep.ports import Versioned
 from skep.specs.parse import SourceFile
 from skep.store.documents import homes_of_copied_groups

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.host_networks import ranges
+from skep.model.hosts.host_networks import ranges
 from tests.sim import controller
 from tests.sim.database import with_database
 from tests.sim.loop import run

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from tests.sim.maintenance.maintained import Fleet, maintained
 from tests.sim.own_hosts import A, B, C, D, E, F, managers, workers
 

@@ -7,11 +7,11 @@ from functools import partial
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
 from tests.sim.controller import texts, workload

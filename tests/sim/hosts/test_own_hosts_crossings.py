@@ -7,10 +7,10 @@ import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
 from skep.infrakit.group_plugin import CommittedGroups
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.machine import CommittedGroup
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.fakes.engine import FakeEngine

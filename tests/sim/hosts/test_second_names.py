@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.explain.second_names import second_names
 from skep.store.documents import SWARMS_PATH
 from tests.sim.controller import workload

@@ -21,10 +21,10 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.spec_files import apply_files, read_stack
 from skep.cli.stack_files import StackFlags
 from skep.installation.stack_files import folder_files
-from skep.model.commit import CommitStack
-from skep.model.installed import ExpectedServers, RepositoryAccess
-from skep.model.restic import HELPER_IMAGE
-from skep.model.risks import Road
+from skep.model.installation.installed import ExpectedServers, RepositoryAccess
+from skep.model.restic.restic import HELPER_IMAGE
+from skep.model.source.commit import CommitStack
+from skep.model.stacks.risks import Road
 from skep.specs.compose.folder import read_folder
 from tests.fakes.restic import REPOSITORY
 from tests.sim.controller import managers

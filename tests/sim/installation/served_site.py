@@ -3,8 +3,14 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
-from skep.model.installed import ExpectedServers, Installed, RepositoryDelivery, RepositoryOffer, ServerReply
-from skep.model.transfers import Transfer, TransferKind
+from skep.model.installation.installed import (
+    ExpectedServers,
+    Installed,
+    RepositoryDelivery,
+    RepositoryOffer,
+    ServerReply,
+)
+from skep.model.volume_backups.transfers import Transfer, TransferKind
 from tests.fakes.restic import REPOSITORY
 from tests.sim.loop import run
 from tests.sim.own_hosts import A, B, C, managers

@@ -17,12 +17,12 @@ from skep.installation.marker import Marker
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Builder, Preview, Program, Surroundings
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
-from skep.model.firewall import FirewallOptions, SwarmTraffic, merged
-from skep.model.installation import Database, Membership, StoreKind, SwarmState
-from skep.model.kept_logs import LOG_DAYS, LogKeeper
-from skep.model.source import SourceOptions
+from skep.model.hosts.firewall import FirewallOptions, SwarmTraffic, merged
+from skep.model.hosts.swarm_links import Channel, SwarmLink
+from skep.model.installation.installation import Database, Membership, StoreKind, SwarmState
+from skep.model.logs.kept_logs import LOG_DAYS, LogKeeper
+from skep.model.source.source import SourceOptions
 from skep.model.spec import WorkloadSpec
-from skep.model.swarm_links import Channel, SwarmLink
 from skep.planner.installation.survey import Consent
 from skep.settings.installed import AGE_KEY_FILE, KEY_FILE
 from skep.specs.endpoints import SshTarget

@@ -10,8 +10,8 @@ from skep.cli.errors import CommandError
 from skep.cli.install.builds import announce_or_warn, builds_of
 from skep.controller.alerts.results import ResultFinder
 from skep.model.alerts import Topic
-from skep.model.build_record import BuildRecord, encode_records, image_of
-from skep.model.build_views import KnownBuild, KnownBuilds
+from skep.model.builds.build_record import BuildRecord, encode_records, image_of
+from skep.model.builds.build_views import KnownBuild, KnownBuilds
 from skep.model.person import PERSON_MAX
 from skep.model.state import Event
 from tests.sim.installation.test_rebuild import Admin, new_site

@@ -8,7 +8,7 @@ import pytest
 from skep.installation.hosts.host import Host
 from skep.installation.surroundings import BuildPlan
 from skep.model.errors import RefusedError, RejectedError
-from skep.model.installation import HostState
+from skep.model.installation.installation import HostState
 from tests.sim.installation.site import A, B, C, Site, installed
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.host_obstacles import HostObstacles, HostPort
+from skep.model.hosts.host_obstacles import HostObstacles, HostPort
 from skep.planner.installation.input_rules import InputRules, Packet
 from tests.sim.installation.site import A, B, C, Site, installed
 

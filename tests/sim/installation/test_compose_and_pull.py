@@ -6,7 +6,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, assert_no_work, laptop
 from tests.sim.stack_files import request
 from tests.sim.stacks.test_private_ports import REBUILD

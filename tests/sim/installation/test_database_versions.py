@@ -5,8 +5,8 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
-from skep.model.builds import BUILD_PREFIX
-from skep.model.risks import Road
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.stacks.risks import Road
 from tests.sim.installation.roads import Roads, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import ON_16, ON_17, PGDATA, UNREADABLE, stack, warnings

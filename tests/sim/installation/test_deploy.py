@@ -14,8 +14,8 @@ from skep.cli.install.stacks.server import StackServer
 from skep.installation.builds.records import FolderRecords
 from skep.installation.server_settings import FolderSettings
 from skep.installation.stack_files import other_stacks, stack_reader
-from skep.model.installed import ExpectedServers
-from skep.model.risks import Road
+from skep.model.installation.installed import ExpectedServers
+from skep.model.stacks.risks import Road
 from skep.planner.installation.build_records import Purpose
 from tests.fakes.logins import LoginsTo
 from tests.fakes.restic import REPOSITORY

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.encryption import EncryptionView, is_encrypted
+from skep.model.doctor.encryption import EncryptionView, is_encrypted
 from skep.model.errors import RefusedError, SkepError
 from skep.model.spec import StackSpec
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.doctor import public_traffic
 from skep.planner.doctor.public_traffic import forbids_plain
 from skep.specs.compose.host import Host

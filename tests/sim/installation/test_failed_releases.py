@@ -10,9 +10,9 @@ from skep.cli.changes import report_changes
 from skep.cli.command_table import WAIT_S
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.server import files_of
-from skep.model.images import unaliased
-from skep.model.installed import Installed
-from skep.model.swarm_errors import START_ATTEMPTS
+from skep.model.docker.images import unaliased
+from skep.model.docker.swarm_errors import START_ATTEMPTS
+from skep.model.installation.installed import Installed
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_folder_stacks import Laptop

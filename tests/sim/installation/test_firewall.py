@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import SkepError
-from skep.model.firewall import HostFirewall
+from skep.model.hosts.firewall import HostFirewall
 from tests.sim.installation.site import WORKER, A, B, C, D, E, Site, guarded, installed
 from tests.sim.installation.test_kills import killed
 from tests.sim.installation.test_uninstall import uninstall

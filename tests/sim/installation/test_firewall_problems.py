@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.doctor import Check
-from skep.model.firewall import FirewallTable, merged
+from skep.model.doctor.doctor import Check
+from skep.model.hosts.firewall import FirewallTable, merged
 from tests.sim.installation.served_site import EXPECTED, ServedSite, served
 from tests.sim.own_hosts import A, B, C
 from tests.sim.site.installation import CLUSTER

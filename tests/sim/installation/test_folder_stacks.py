@@ -23,8 +23,8 @@ from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from skep.model.spec import Key
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest
 from skep.specs.compose.folder import FolderStack
 from skep.system.blocking_http import Request, Response
 from tests.fakes import docker_hub

@@ -22,8 +22,8 @@ from skep.cli.install.source import Handover
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.terminal import Terminal
 from skep.installation.surroundings import Preview
-from skep.model.commit import CommitStack
-from skep.model.source import SourceOptions
+from skep.model.source.commit import CommitStack
+from skep.model.source.source import SourceOptions
 from skep.specs.endpoints import SshTarget
 from skep.specs.parse import SourceFile
 from tests.fakes.logins import LoginsTo

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from skep.model.errors import SkepError
-from skep.model.installation import Database, ForeignSkep, StoreKind
+from skep.model.installation.installation import Database, ForeignSkep, StoreKind
 from tests.sim.installation.site import (
     STORE_KEY,
     A,

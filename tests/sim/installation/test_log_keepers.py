@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from skep.model.kept_logs import LogKeeper
+from skep.model.logs.kept_logs import LogKeeper
 from tests.sim.installation.site import A, B, C, D, Site, installed
 from tests.sim.installation.test_uninstall import uninstall
 

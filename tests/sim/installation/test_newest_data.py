@@ -16,7 +16,7 @@ from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.values import restore_time
 from skep.installation.surroundings import LackingBuildsError
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository, writers
 from tests.sim.installation.test_rebuild import Admin, new_site, retag

@@ -17,9 +17,9 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.controller.unsaved.search import FileSearch
 from skep.installation.builds.builder import keys_digest
 from skep.installation.server_settings import has_records_on_servers
-from skep.model.build_record import BuildRecord, image_of
+from skep.model.builds.build_record import BuildRecord, image_of
 from skep.model.errors import RefusedError
-from skep.model.undone_jobs import JobMark, ReplacedData
+from skep.model.stack_backups.undone_jobs import JobMark, ReplacedData
 from tests.fakes.logins import LoginsTo
 from tests.installation.folders import record_builds_in, use_home
 from tests.installation.test_records_on_servers import Command

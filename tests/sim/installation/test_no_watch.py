@@ -13,7 +13,7 @@ from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.wait import Goal, wait_for
-from skep.model.overview import Attention
+from skep.model.views.overview import Attention
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_domain_releases import Site, site
 from tests.sim.installation.test_folder_stacks import laptop

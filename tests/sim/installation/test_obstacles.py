@@ -7,8 +7,8 @@ import pytest
 
 from skep.installation.hosts.facts import host_obstacles
 from skep.model.errors import RefusedError
-from skep.model.host_obstacles import HostObstacles, HostPort, Listener
-from skep.model.hosts import Install
+from skep.model.hosts.host_obstacles import HostObstacles, HostPort, Listener
+from skep.model.hosts.hosts import Install
 from skep.model.spec import Port, WorkloadSpec
 from tests.sim.installation.site import A, B, C, Site, formed_by_hand, installed
 

@@ -20,7 +20,7 @@ from skep.cli.spec_files import read_stack
 from skep.cli.stack_files import StackFlags
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
 from skep.model.remarks import Severity
-from skep.model.risks import RiskKind, Road
+from skep.model.stacks.risks import RiskKind, Road
 from skep.planner.stacks.risks import SEVERITIES
 from skep.planner.volumes.database_logins import ACCEPTED
 from tests.sim.installation.roads import Result, Roads, Stacks, losses_in

@@ -10,7 +10,7 @@ import pytest
 
 from skep.cli.install.repositories import deliver_repositories
 from skep.installation.proxy_stack import PROXY_FILE
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_folder_stacks import WEB
 from tests.sim.installation.test_rebuild import Admin, new_site

@@ -7,7 +7,7 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.options import StackOptions
 from skep.installation.stack_files import other_stacks
-from skep.model.risks import Road
+from skep.model.stacks.risks import Road
 from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_deploy import release_of

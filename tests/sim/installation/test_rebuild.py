@@ -24,10 +24,10 @@ from skep.cli.install.terminal import Terminal
 from skep.cli.values import restore_time
 from skep.controller.installation import rebuild_gate
 from skep.installation.server_settings import FolderSettings
-from skep.model.installation import HostState, Login
-from skep.model.overview import Attention
-from skep.model.sets import StackTransferKind, StackTransferRequest
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.installation.installation import HostState, Login
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.views.overview import Attention
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.backups.restic_tags import ORIGIN_TAG, SEAL_TAG
 from tests.fakes.restic import REPOSITORY, SECRET, SimRepository, writers
 from tests.sim.installation.served_site import ServedSite

@@ -8,7 +8,7 @@ import pytest
 from skep.installation import recovery
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError, SkepError
-from skep.model.installation import Membership
+from skep.model.installation.installation import Membership
 from skep.planner.installation.recovery import Recovery
 from skep.system.ssh.login_errors import SshCause, SshError
 from tests.sim.installation.site import ALL, A, B, C, D, E, KilledError, Site, installed

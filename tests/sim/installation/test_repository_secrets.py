@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.restic import Cause, JobFailure, Listing
-from skep.model.transfers import TransferKind
+from skep.model.restic.restic import Cause, JobFailure, Listing
+from skep.model.volume_backups.transfers import TransferKind
 from skep.planner.backups.new_secrets import deciding_node
 from skep.store.documents import REPOSITORY_ACCESS_PATH
 from tests.fakes.restic import REPOSITORY, SECRET

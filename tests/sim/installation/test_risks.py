@@ -10,8 +10,8 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
-from skep.model.engine import Volume
-from skep.model.risks import Road
+from skep.model.docker.engine import Volume
+from skep.model.stacks.risks import Road
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import WITH_FILES, Roads, Stacks, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture

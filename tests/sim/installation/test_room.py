@@ -10,12 +10,12 @@ import pytest
 from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
 from skep.controller.disks.gauge import DiskGauge
-from skep.model.build_record import BuildRecord, encode_records, image_of
-from skep.model.builds import is_build
-from skep.model.cleaning import HeldImage
-from skep.model.engine import Container, Volume, VolumeUse
+from skep.model.builds.build_record import BuildRecord, encode_records, image_of
+from skep.model.builds.builds import is_build
+from skep.model.disks.cleaning import HeldImage
+from skep.model.docker.engine import Container, Volume, VolumeUse
 from skep.model.errors import NoRoomError
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.render.container_spec import TASK_LABEL
 from tests.fakes.host import FakeContainer
 from tests.sim.installation.test_rebuild import Admin, new_site

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError
-from skep.model.installation import Database, ForeignSkep, Membership, Stamp, StoreKind, SwarmState
+from skep.model.installation.installation import Database, ForeignSkep, Membership, Stamp, StoreKind, SwarmState
 from skep.planner.installation.refusals import release_order
 from tests.sim.installation.site import MANAGER, A, B, C, D, E, Site, formed_by_hand, installed, with_source
 from tests.sim.installation.test_kills import dead, rebuilt, stopped, upgraded, with_units, without_swarm

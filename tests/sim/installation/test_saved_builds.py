@@ -18,11 +18,11 @@ from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
 from skep.controller.builds import backups
 from skep.installation.surroundings import LackingBuildsError
-from skep.model.build_record import BuildRecord, encode_records, image_of
+from skep.model.builds.build_record import BuildRecord, encode_records, image_of
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
-from skep.model.disks import DiskUse
-from skep.model.rebuild import Rebuild
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.disks.disks import DiskUse
+from skep.model.installation.rebuild import Rebuild
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
 from skep.planner.installation.rebuild_stacks import as_it_ran, choose_images
 from tests.fakes.restic import REPOSITORY, SimRepository, SimSnapshot

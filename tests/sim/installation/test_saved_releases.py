@@ -21,7 +21,7 @@ from skep.cli.install.terminal import Terminal
 from skep.installation.builds.records import FolderRecords
 from skep.installation.stack_files import stack_reader
 from skep.installation.surroundings import LackingBuildsError
-from skep.model.build_record import BuildRecord, image_of
+from skep.model.builds.build_record import BuildRecord, image_of
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG, RELEASE_TAG
 from skep.planner.installation.build_records import Purpose
 from tests.fakes.restic import REPOSITORY, SimRepository

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.risks import Road
+from skep.model.stacks.risks import Road
 from tests.sim.installation.roads import Roads
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_deploy import failure, success

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from skep.cli.install.repositories import deliver_repositories
-from skep.model.build_record import image_of
-from skep.model.sets import StackTransferKind, StackTransferRequest
-from skep.model.undone_jobs import JobMark
+from skep.model.builds.build_record import image_of
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.undone_jobs import JobMark
 from skep.planner.backups.restic_tags import ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository
 from tests.sim.installation.test_rebuild import Admin, new_site, retag

@@ -9,7 +9,7 @@ import pytest
 from skep.installation.uninstaller import Uninstaller
 from skep.installation.visit import HostVisit
 from skep.model.errors import RefusedError, RejectedError
-from skep.model.installation import Stamp
+from skep.model.installation.installation import Stamp
 from tests.sim.installation.site import A, B, C, D, KilledError, Site, installed
 from tests.sim.loop import run
 

@@ -6,7 +6,7 @@ import pytest
 
 from skep.cli.errors import CommandError
 from skep.controller.unsaved.finds import LIST_S, Finds
-from skep.model.risks import Road
+from skep.model.stacks.risks import Road
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture

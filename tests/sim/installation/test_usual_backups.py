@@ -20,8 +20,8 @@ from skep.installation.stack_files import read_stacks
 from skep.model.backup_policy import StackPolicy
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS, Defaults
 from skep.model.folder import MARKER_FILE
-from skep.model.risks import Road
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.stacks.risks import Road
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import Roads, roads
 from tests.sim.installation.test_folder_stacks import WEB, Laptop

@@ -8,7 +8,7 @@ import pytest
 from skep.cli.command_table import WAIT_S
 from skep.cli.commands import stacks
 from skep.cli.errors import CommandError
-from skep.model.installed import Installed
+from skep.model.installation.installed import Installed
 from skep.planner.alerts.text import text_of
 from tests.fakes.restic import REPOSITORY
 from tests.sim.domain_site import DOMAIN, web

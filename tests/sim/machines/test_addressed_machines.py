@@ -7,7 +7,7 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.machine import LOGIN_TAG
 from skep.model.state import Condition
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.plugins.simulator import SimulatorInstances
 from tests.fakes.kernel import Faults
 from tests.sim.controller import Simulation

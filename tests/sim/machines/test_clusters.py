@@ -4,11 +4,11 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.parse import SourceFile
 from tests.fakes.instances import Machine
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.images import unaliased
+from skep.model.docker.images import unaliased
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

@@ -9,8 +9,8 @@ import pytest
 from skep.controller.loop.backend import Resolved
 from skep.controller.workloads.swarm.backend import NODES_WAIT_S, ServiceBackend
 from skep.controller.workloads.swarm.group_images import LIST_IMAGES_TIMEOUT_S
-from skep.model.engine import Image
-from skep.model.images import alias
+from skep.model.docker.engine import Image
+from skep.model.docker.images import alias
 from skep.model.state import ConditionType
 from tests.fakes.host import Host
 from tests.fakes.instances import SimInstances

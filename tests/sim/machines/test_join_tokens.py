@@ -3,7 +3,7 @@
 import pytest
 
 from skep.controller.clusters.join_tokens import AGE_MAX_S, QUIET_S, TokenRotation
-from skep.model.engine import JoinTokens
+from skep.model.docker.engine import JoinTokens
 from skep.model.state import Role
 from tests.controller.clusters.test_clusters import ADDRESSES, Town, in_town
 from tests.sim.controller import Simulation, group, simulation, workers

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.store.documents import SWARMS_PATH
 from skep.store.memory import MemoryStore
 from tests.fakes.foreign import ForeignInstances

@@ -7,7 +7,7 @@ import pytest
 from skep.controller.clusters.quorum_recovery import TEST_NETWORK
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.state import ConditionType, Life
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.instances import Machine
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload

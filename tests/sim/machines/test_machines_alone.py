@@ -18,7 +18,7 @@ from skep.docker.engine import DockerEngines
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry

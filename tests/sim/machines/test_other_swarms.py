@@ -2,10 +2,10 @@
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
-from skep.model.views import Caller
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key
 from skep.model.state import ConditionType, Record
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.store.documents import decode, encode_record, record_path
 from tests.sim.controller import Simulation, group, managers, simulation, workers, workload
 from tests.sim.loop import run

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import EngineInfo, StaticCluster
+from skep.model.docker.engine import EngineInfo, StaticCluster
 from skep.model.errors import DeniedError, RefusedError
-from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.views import Caller
 from tests.fakes.engine import FakeEngine
 from tests.sim import controller
 from tests.sim.controller import Simulation, simulation, workload

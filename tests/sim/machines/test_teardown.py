@@ -5,9 +5,9 @@ import pytest
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.cluster import remove_all_objects
 from skep.controller.workloads.running_owners import refuse_running_owners
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError, UnavailableError
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.server.daemon import remove_workloads
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run

@@ -8,10 +8,10 @@ from typing import Any
 from skep.controller.control_plane import ControlPlane
 from skep.controller.maintenance.rounds import Rounds
 from skep.model.maintenance import Round, RoundRequest, RoundState, RoundStep, Work
-from skep.model.overview import Attention, ProblemView
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import StackSpec
-from skep.model.views import Caller
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.fakes.host_control import System

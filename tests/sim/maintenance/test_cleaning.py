@@ -8,15 +8,15 @@ import pytest
 
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.alerts import Receiver, ReceiverKind
-from skep.model.cleaning import HeldImage, Keep, NodeCleaningView
-from skep.model.disks import DiskUse
-from skep.model.engine import StaticCluster, Volume
+from skep.model.disks.cleaning import HeldImage, Keep, NodeCleaningView
+from skep.model.disks.disks import DiskUse
+from skep.model.docker.engine import StaticCluster, Volume
+from skep.model.docker.lookups import LookupFailure
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, UnavailableError
-from skep.model.lookups import LookupFailure
-from skep.model.overview import ProblemView
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.overview import ProblemView
+from skep.model.views.views import Caller
 from skep.planner.alerts.text import title_of
 from skep.store.documents import spec_path
 from tests.fakes.engine_local import LocalCalls

@@ -8,14 +8,14 @@ from itertools import count
 
 import pytest
 
-from skep.model.disks import DiskUse, NodeDisks
-from skep.model.doctor import PROBE_LABEL, Check, Checkup, NoReport, Obstacle
-from skep.model.engine import StaticCluster, Volume
+from skep.model.disks.disks import DiskUse, NodeDisks
+from skep.model.docker.engine import StaticCluster, Volume
+from skep.model.docker.images import EXAMPLE_IMAGE, alias
+from skep.model.doctor.doctor import PROBE_LABEL, Check, Checkup, NoReport, Obstacle
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.images import EXAMPLE_IMAGE, alias
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import Key, Kind
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.planner.doctor.overlay import PEERS
 from skep.store.documents import CHECKUPS_PATH, PROBES_PATH
 from tests.fakes.kernel import Faults

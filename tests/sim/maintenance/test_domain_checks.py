@@ -9,11 +9,11 @@ import pytest
 import yaml
 
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
-from skep.model.doctor import Check, Finding
-from skep.model.proxy_settings import FILES_FLAG, QUICK_RELOAD_FLAG
+from skep.model.doctor.doctor import Check, Finding
+from skep.model.domains.proxy_settings import FILES_FLAG, QUICK_RELOAD_FLAG
 from skep.model.remarks import Severity
 from skep.model.spec import StackSpec
-from skep.model.views import Caller, DrainEffectView, StackPlanView
+from skep.model.views.views import Caller, DrainEffectView, StackPlanView
 from skep.planner.doctor.problems import open_findings
 from skep.planner.explain.drain_effects import drain_effects
 from skep.specs.compose.host import Host

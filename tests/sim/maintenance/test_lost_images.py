@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.lookups import LookupFailure
+from skep.model.docker.lookups import LookupFailure
 from tests.sim.controller import workload
 from tests.sim.maintenance.test_cleaning import Site, on_site
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.hosts import EngineVersions
+from skep.model.hosts.hosts import EngineVersions
 from skep.model.maintenance import RoundStep, Work
 from skep.model.spec import Key
 from tests.fakes.host_control import Outcome

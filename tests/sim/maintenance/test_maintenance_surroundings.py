@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.maintenance import Work
-from skep.model.restic import HELPER_IMAGE
-from skep.model.runs import RunRequest
+from skep.model.restic.restic import HELPER_IMAGE
+from skep.model.runs.runs import RunRequest
 from skep.planner.maintenance.plans import NO_PROBE
 from tests.fakes.host_control import Outcome
 from tests.sim.loop import run

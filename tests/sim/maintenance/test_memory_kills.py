@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.memory_kills import ClusterKills, KillCount, NodeKills
+from skep.model.disks.memory_kills import ClusterKills, KillCount, NodeKills
 from skep.planner.disks.memory_kills import KILLED, REPORTED_S, with_counts
 from tests.sim.maintenance.test_cleaning import CHECK_S, Site, on_site
 

@@ -8,10 +8,10 @@ from itertools import pairwise
 import pytest
 
 from skep.model.alerts import Receiver, ReceiverKind, Topic
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.runs import RunRequest
-from skep.model.views import Caller
+from skep.model.runs.runs import RunRequest
+from skep.model.views.views import Caller
 from skep.planner.alerts.text import text_of, title_of
 from skep.store.documents import OUTBOXES_PATH
 from tests.fakes.instances import Machine

@@ -9,9 +9,9 @@ import pytest
 from skep.controller.control_plane import ControlPlane
 from skep.controller.operations.exec_sessions import LEFT_RUNNING, SESSIONS_MAX
 from skep.controller.operations.node_engines import NoNodeEndpointError
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
+from skep.model.docker.exec import ExecRequest, ExecTarget
 from skep.model.errors import DisconnectedError, NotFoundError, RefusedError, RejectedError, UnavailableError
-from skep.model.exec import ExecRequest, ExecTarget
 from skep.model.spec import Key
 from skep.ports import Attach, Process
 from tests.sim.controller import Simulation, managers, simulation, workers, workload

@@ -7,7 +7,7 @@ import pytest
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import DisconnectedError, RefusedError
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from tests.sim.controller import Simulation, workload
 from tests.sim.operations.test_exec import on_clusters
 

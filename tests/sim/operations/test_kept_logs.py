@@ -12,10 +12,10 @@ import pytest
 
 from skep.controller.operations.logs import kept, stream
 from skep.controller.operations.logs.stream import MergedLog
-from skep.model.domains import router_name
+from skep.model.domains.domains import router_name
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.installed import Installed
-from skep.model.logs import SECOND_NS, LogOptions
+from skep.model.installation.installed import Installed
+from skep.model.logs.logs import SECOND_NS, LogOptions
 from skep.model.spec import Key
 from skep.system.kept_logs import search
 from skep.system.kept_logs.keeper import Keeper

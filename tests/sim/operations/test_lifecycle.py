@@ -10,9 +10,9 @@ import pytest
 from skep.cli.wait import Goal, ProgressLine, judge
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.lifecycle import Verb
-from skep.model.overview import Attention
 from skep.model.spec import Key
-from skep.model.views import Caller, ChangeView
+from skep.model.views.overview import Attention
+from skep.model.views.views import Caller, ChangeView
 from skep.store.documents import spec_path
 from tests.api.bodies import as_json
 from tests.sim.controller import workload

@@ -10,11 +10,11 @@ import pytest
 
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Options
-from skep.model.engine import StaticCluster, Task
+from skep.model.docker.engine import StaticCluster, Task
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.service_drain import excluded_nodes, with_nodes_allowed, with_nodes_excluded
 from skep.model.spec import Key
-from skep.model.views import Caller, NodeView
+from skep.model.swarm.service_drain import excluded_nodes, with_nodes_allowed, with_nodes_excluded
+from skep.model.views.views import Caller, NodeView
 from skep.node_drain import UNPLACED_S, ServiceMover
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload

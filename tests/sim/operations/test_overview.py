@@ -17,12 +17,12 @@ from skep.controller.status.overview import monitor
 from skep.controller.status.overview.feed import LISTS
 from skep.controller.status.overview.readers import ClusterReader
 from skep.controller.status.overview.replicas import _task_step
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention, Overview, OverviewChange
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.overview import Attention, Overview, OverviewChange
+from skep.model.views.views import ApplyOptions, Caller
 from skep.planner.explain.problems import Causes
 from skep.specs.parse import SourceFile
 from tests.cli.top.overviews import as_json

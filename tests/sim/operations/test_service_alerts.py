@@ -13,7 +13,7 @@ from skep.controller.workloads.swarm import completions
 from skep.model.json import object_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, ServiceOptions, StackService
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes.services import Orchestrator
 from tests.sim.controller import workload

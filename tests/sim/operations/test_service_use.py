@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.engine import NO_COMPUTE, Compute
-from skep.model.overview import ServiceUse
+from skep.model.docker.engine import NO_COMPUTE, Compute
+from skep.model.views.overview import ServiceUse
 from tests.sim.container_run import farm
 from tests.sim.controller import managers, simulation, workers, workload
 from tests.sim.loop import run

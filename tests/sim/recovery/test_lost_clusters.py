@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 
-from skep.model.engine import StaticCluster
-from skep.model.views import Caller
+from skep.model.docker.engine import StaticCluster
+from skep.model.views.views import Caller
 from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

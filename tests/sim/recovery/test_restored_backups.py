@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.repository.records import RESTORED_PATH
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, decode, encode
 from skep.store.memory import MemoryStore

@@ -8,7 +8,7 @@ import pytest
 from skep.cli.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

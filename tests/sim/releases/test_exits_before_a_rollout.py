@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm

@@ -2,11 +2,11 @@
 
 import pytest
 
+from skep.model.docker.lookups import LookupFailure
 from skep.model.errors import InvalidError
-from skep.model.lookups import LookupFailure
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.releases.test_resolving import NEW, OLD, TAG, asked_again, from_registry, images
 from tests.sim.releases.test_rollbacks import WEB, history

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

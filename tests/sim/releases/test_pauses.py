@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.spec import Key
 from skep.model.state import ConditionType
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from tests.sim.controller import Simulation, group
 from tests.sim.core.test_controller import quickstart, simulated
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.json import object_at
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import HOUR_S

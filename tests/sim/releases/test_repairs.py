@@ -8,7 +8,7 @@ from skep.cli.tables import state_of
 from skep.model.errors import SpecRefusedError
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.fakes import services
 from tests.fakes.services import Orchestrator

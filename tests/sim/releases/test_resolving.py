@@ -5,9 +5,9 @@ import json
 import pytest
 
 from skep.controller.repository.image_digests import pin
-from skep.model.engine import Image
+from skep.model.docker.engine import Image
 from skep.model.state import Record
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.specs.parse import SourceFile
 from tests.controller.lab import WEB as WEB_OF
 from tests.controller.lab import document_of

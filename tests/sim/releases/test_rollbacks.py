@@ -14,7 +14,7 @@ import pytest
 
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
-from skep.model.views import Caller, KeyView, RevisionView
+from skep.model.views.views import Caller, KeyView, RevisionView
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm

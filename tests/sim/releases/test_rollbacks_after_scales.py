@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.releases.test_rollbacks import BACK, WEB, history, viewed

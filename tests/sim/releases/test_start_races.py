@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.images import unaliased
+from skep.model.docker.images import unaliased
+from skep.model.docker.swarm_errors import START_ATTEMPTS
 from skep.model.spec import Key, Kind
-from skep.model.swarm_errors import START_ATTEMPTS
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.tasks import SimTask
 from tests.sim.controller import workload
 from tests.sim.database import Database, with_database

@@ -4,9 +4,9 @@ from collections import Counter
 
 import pytest
 
-from skep.model.images import unaliased
+from skep.model.docker.images import unaliased
 from skep.model.state import ConditionType
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

@@ -6,9 +6,9 @@ from itertools import takewhile
 from typing import Any
 
 from skep.controller.control_plane import ControlPlane
-from skep.model.engine import StaticCluster
-from skep.model.runs import Run, RunState, StoredRuns
-from skep.model.timetable import timetable
+from skep.model.docker.engine import StaticCluster
+from skep.model.formats.timetable import timetable
+from skep.model.runs.runs import Run, RunState, StoredRuns
 from skep.store.documents import decode, runs_path
 from skep.store.memory import MemoryStore
 from tests.sim.container_hosts import Behaviour

@@ -10,7 +10,7 @@ from collections import Counter
 import pytest
 
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.job_run import LONG, QUICK, Slot, job, run_job_crash, run_jobs, runs_of

@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.model.runs import RunRequest
+from skep.model.runs.runs import RunRequest
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.runs.schedule_run import DAY, HOUR, SLOW, Site, job, on_site
 
 JOB, ANN = Key.parse("workload/job"), Caller("ann")

@@ -9,10 +9,10 @@ import pytest
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.runs import RUN_LABEL, Run, RunFailure, RunRequest, RunState
+from skep.model.runs.runs import RUN_LABEL, Run, RunFailure, RunRequest, RunState
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
-from skep.model.volumes import pins_of
+from skep.model.views.views import Caller
+from skep.model.volumes.volumes import pins_of
 from tests.fakes.swarm import SimNode
 from tests.fakes.tasks import SimTask
 from tests.sim.controller import workers

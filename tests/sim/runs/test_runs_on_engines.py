@@ -7,9 +7,9 @@ import pytest
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import RefusedError
-from skep.model.runs import RUN_LABEL, RunFailure, RunRequest, RunState
+from skep.model.runs.runs import RUN_LABEL, RunFailure, RunRequest, RunState
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.host import FakeContainer
 from tests.fakes.kernel import Faults
 from tests.sim.container_farm import Farm, farmed

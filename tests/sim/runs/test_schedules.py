@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import StaticCluster
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from skep.specs.parse import SourceFile
 from tests.sim.controller import simulation, texts
 from tests.sim.processes import run_processes

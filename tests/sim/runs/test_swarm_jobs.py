@@ -6,7 +6,7 @@ import pytest
 
 from skep.cli.tables import state_of
 from skep.model.state import ConditionType
-from skep.model.views import Caller, KeyView
+from skep.model.views.views import Caller, KeyView
 from tests.api.bodies import as_json
 from tests.fakes.services import Orchestrator
 from tests.fakes.swarm import SimNode, SimSwarm

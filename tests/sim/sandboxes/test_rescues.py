@@ -9,9 +9,9 @@ import pytest
 from skep.api.routes.metrics import MetricsSample, exposition
 from skep.model.app_jobs import OWNER_LABEL
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.sets import StackTransfer, StackTransferRequest
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferRequest
+from skep.model.views.views import Caller
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_dumps import failed_at_files
 

@@ -11,8 +11,13 @@ from itertools import count
 from typing import Any
 
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
-from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
+from skep.model.stack_backups.stack_transfers import (
+    StackTransfer,
+    StackTransferKind,
+    StackTransferPlanView,
+    StackTransferRequest,
+)
+from skep.model.volume_backups.swaps import ASIDE_PREFIX, INCOMING_PREFIX
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, SimRepository, writers

@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-from skep.model.sets import StackTransfer, StackTransferKind
-from skep.model.transfers import StoredTransfer
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
+from skep.model.volume_backups.transfers import StoredTransfer
 from tests.fakes.host_control import System
 from tests.fakes.restic import TICK_S, Content
 from tests.sim.loop import as_test

@@ -16,7 +16,7 @@ from typing import Any
 
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from tests.fakes.databases import major_in
 from tests.fakes.restic import REPOSITORY, Content, SimSnapshot
 from tests.sim.loop import run

@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.backups.plan_results import FRESH_S
 from skep.model.errors import RefusedError
-from skep.model.sets import StoredStackTransfer
+from skep.model.stack_backups.stack_transfers import StoredStackTransfer
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, Application, with_application
 
 pytestmark = pytest.mark.slow

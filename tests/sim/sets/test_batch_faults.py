@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.restic import Cause
-from skep.model.sets import StackTransfer
+from skep.model.restic.restic import Cause
+from skep.model.stack_backups.stack_transfers import StackTransfer
 from skep.planner.backups.reports import describe_step
 from tests.sim.data.transfer_run import recover
 from tests.sim.sets.application import BACKUP, DRILL, RESTORE

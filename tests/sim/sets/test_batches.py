@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.restic import Cause
-from skep.model.sets import StackTransferKind
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.volume_views import VolumeRequest
+from skep.model.restic.restic import Cause
+from skep.model.stack_backups.stack_transfers import StackTransferKind
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.backups.transitions import STALL_S
 from tests.fakes.restic import STALE_S, TICK_S, SimLock
 from tests.sim.data.test_older_stores import go_back

@@ -3,11 +3,11 @@
 import pytest
 
 from skep.controller.repository.stack_history import spared_sets, stack_of
+from skep.model.docker.images import unaliased
 from skep.model.errors import InvalidError, RefusedError
-from skep.model.images import unaliased
-from skep.model.sets import StackTransfer
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import ApplyOptions, Caller
+from skep.model.stack_backups.stack_transfers import StackTransfer
+from skep.model.views.views import ApplyOptions, Caller
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.stacks.before_release import FRESH_S
 from tests.sim.sets.application import BACKUP, COMMANDS, DATA, RESTORE, Application, with_application
 from tests.sim.stack_files import SHOP, request

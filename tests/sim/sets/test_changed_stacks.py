@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, COMMANDS, DATA, DRILL, RESTORE, Application, with_application
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
-from skep.model.views import Caller
+from skep.model.views.views import Caller
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.stack_files import SHOP
 

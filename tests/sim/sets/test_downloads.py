@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from skep.controller.sets.downloads import DOWNLOADS_MAX
-from skep.model.downloads import Download, DownloadRequest, Inventory
+from skep.model.docker.exec import STDOUT, ExecRequest, ExecResult
 from skep.model.errors import RejectedError, SkepError, UnavailableError
-from skep.model.exec import STDOUT, ExecRequest, ExecResult
+from skep.model.stack_backups.downloads import Download, DownloadRequest, Inventory
 from tests.fakes.engine import FakeEngine
 from tests.fakes.process import EchoProcess
 from tests.sim.sets.application import BACKUP, Application, with_application

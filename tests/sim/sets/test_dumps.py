@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.sets import StackTransfer
+from skep.model.stack_backups.stack_transfers import StackTransfer
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_before_release import stated
 from tests.sim.sets.test_frozen import HOUR_S, TOO_LARGE, open_frozen

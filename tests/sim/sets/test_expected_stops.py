@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.model.freezes import FreezeReport, FreezeState, LongFreeze
 from skep.model.remarks import Remark
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.volume_backups.freezes import FreezeReport, FreezeState, LongFreeze
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.sim.sets.application import BACKUP, UPLOADS, Application, with_application
 from tests.sim.sets.test_frozen import THAWED, check_sets, open_frozen
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.sets import StackTransfer, StackTransferKind
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
 from tests.sim.sets.application import BACKUP, DRILL, RESTORE, Application, with_application
 
 pytestmark = pytest.mark.slow

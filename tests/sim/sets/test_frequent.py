@@ -5,10 +5,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import SkepError
-from skep.model.freezes import LongFreeze
-from skep.model.sets import StackTransfer
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import Caller
+from skep.model.stack_backups.stack_transfers import StackTransfer
+from skep.model.views.views import Caller
+from skep.model.volume_backups.freezes import LongFreeze
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.fakes.restic import SimLock
 from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_frozen import HOUR_S, TOO_LARGE, check_sets, open_frozen, tasks

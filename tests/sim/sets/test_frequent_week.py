@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 
 from skep.controller.backups import job_work, problems, restic_jobs
-from skep.model.backup_sets import SetReason
+from skep.model.restic.backup_sets import SetReason
 from tests.sim.loop import as_test
 from tests.sim.sets.application import BACKUP, DRILL, Application
 from tests.sim.sets.test_schedules import told

@@ -3,8 +3,8 @@
 import pytest
 
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.freezes import FreezeReport, FreezeState
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.volume_backups.freezes import FreezeReport, FreezeState
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.sim.data.transfer_run import recover, suffer
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 

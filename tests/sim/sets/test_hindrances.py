@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.overview import Attention
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.views.overview import Attention
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.fakes.restic import SimLock
 from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 

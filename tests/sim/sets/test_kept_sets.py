@@ -7,8 +7,8 @@ import pytest
 
 from skep.controller.backups import retention
 from skep.model.errors import RefusedError
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
-from skep.model.views import Caller
+from skep.model.views.views import Caller
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from skep.planner.backups.restic_tags import SET_TAG
 from tests.fakes.restic import SECRET, Content, SimSnapshot
 from tests.planner.sets.test_format import RECORDED

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.views import DeployView
+from skep.model.views.views import DeployView
 from skep.planner.sets.steps import SEAL_S
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
 from tests.sim.sets.test_before_release import ANN, backups, image, needs_you, stated

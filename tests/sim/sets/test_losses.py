@@ -5,7 +5,7 @@ import re
 import pytest
 
 from skep.model.errors import RefusedError
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.sim.sets.application import (
     BACKUP,
     DATA,

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.backup_sets import SetReason
+from skep.model.restic.backup_sets import SetReason
 from skep.planner.backups import database_files, restic_tags, retention
 from skep.planner.sets import retention as set_retention
 from tests.sim.seeds import each

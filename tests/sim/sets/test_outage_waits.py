@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.transfers import TransferStep
+from skep.model.volume_backups.transfers import TransferStep
 from tests.sim.sets.application import RESTORE
 from tests.sim.sets.five_volumes import FiveVolumes, run_five
 

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model import leadership
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.sets.application import RESTORE, UPLOADS, Application, with_application
 from tests.sim.stack_files import SHOP
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.database_servers import postgres
-from skep.model.databases import Contents
+from skep.model.databases.databases import Contents
+from skep.model.databases.servers import postgres
 from skep.model.errors import RefusedError
-from skep.model.sets import Proof
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.stack_backups.stack_transfers import Proof
+from skep.model.views.views import Caller
 from tests.sim.sets.application import (
     BACKUP,
     COMMANDS,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from skep.controller.backups.upkeep import Upkeep
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.builds import BUILD_PREFIX
 from skep.model.errors import RejectedError
 from tests.fakes.engine_local import LocalCalls
 from tests.fakes.restic import REPOSITORY

@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from skep.model.copy_marks import TRIAL_S
-from skep.model.swaps import ASIDE_PREFIX
-from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
+from skep.model.volume_backups.swaps import ASIDE_PREFIX
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferState
+from skep.model.volumes.copy_marks import TRIAL_S
 from skep.planner.sets import steps
 from tests.fakes.instances import Machine
 from tests.sim.controller import workers

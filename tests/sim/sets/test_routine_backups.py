@@ -3,7 +3,7 @@
 import pytest
 
 from skep.controller.stacks.reconciler import POLL_S
-from skep.model.restic import HELPER_LABEL
+from skep.model.restic.restic import HELPER_LABEL
 from skep.planner.sets.dumps_only import PATIENCE_S
 from skep.planner.sets.plans import SMALL_DUMPS_BYTES
 from tests.fakes.restic import SimLock

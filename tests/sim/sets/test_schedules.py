@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.model.alerts import AlertState
-from skep.model.delivery import Delivery
-from skep.model.installed import Installed
-from skep.model.sets import Proof, StackTransfer, StackTransferKind
+from skep.model.installation.installed import Installed
+from skep.model.stack_backups.stack_transfers import Proof, StackTransfer, StackTransferKind
+from skep.model.stacks.delivery import Delivery
 from tests.sim.sets.application import BACKUP, DATA, DRILL, RESTORE, UPLOADS, Application, with_application
 from tests.sim.site.installation import OPS
 from tests.sim.stack_files import SHOP

@@ -4,7 +4,7 @@ import pytest
 
 from skep.controller.operations.node_engines import NodeEngines
 from skep.model.app_jobs import OWNER_LABEL, scratch_name
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.sets import app_outcomes
 from skep.planner.sets.app_requests import GRACE_S

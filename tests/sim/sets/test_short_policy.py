@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.sets.application import COMMANDS, Application, with_application
 from tests.sim.stack_files import SHOP
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.restic import Cause
+from skep.model.restic.restic import Cause
 from tests.sim.sets.application import BACKUP
 from tests.sim.sets.five_volumes import FILES, FiveVolumes, run_five
 

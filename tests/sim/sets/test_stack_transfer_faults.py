@@ -13,7 +13,7 @@ import pytest
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model import leadership
 from skep.model.errors import ConflictError, RefusedError
-from skep.model.sets import StackStep, StackTransfer
+from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer
 from skep.planner.sets import graphs, steps
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import recover, suffer

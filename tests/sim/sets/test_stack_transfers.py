@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Order, Prune
+from skep.model.restic.restic import Order, Prune
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import Caller
+from skep.model.views.views import Caller
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.fakes.restic import REPOSITORY, SimLock
 from tests.sim.sets.application import (
     BACKUP,

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from skep.controller.backups.stack_volumes import StackVolumes
-from skep.model.copy_marks import CopyState, marked
 from skep.model.errors import RefusedError
-from skep.model.runs import RunRequest
-from skep.model.transfers import (
+from skep.model.runs.runs import RunRequest
+from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import (
     Reservation,
     StackVolumesRequest,
     StoredTransfer,
@@ -19,8 +20,7 @@ from skep.model.transfers import (
     TransferKind,
     TransferStep,
 )
-from skep.model.views import Caller
-from skep.model.volume_views import VolumeRequest
+from skep.model.volumes.copy_marks import CopyState, marked
 from skep.planner.backups import dependency_order
 from skep.planner.backups.reports import undo_commands
 from skep.planner.backups.transitions import STALL_S

@@ -9,8 +9,8 @@ from itertools import count
 import pytest
 
 from skep.model.errors import RefusedError, UnavailableError
-from skep.model.swaps import ASIDE_PREFIX
-from skep.model.transfers import TransferKind, TransferRequest
+from skep.model.volume_backups.swaps import ASIDE_PREFIX
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.backups.old_copies import aside_problems
 from tests.sim.data.transfer_run import recover, suffer
 from tests.sim.sets.application import DATA, RESTORE, UPLOADS

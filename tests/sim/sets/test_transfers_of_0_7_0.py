@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.sets import StackTransferKind
-from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
+from skep.model.stack_backups.stack_transfers import StackTransferKind
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferStep
 from skep.planner.backups import batches
 from skep.planner.sets import graphs, plans
 from tests.sim.sets.application import BACKUP, DRILL, RESTORE

@@ -12,10 +12,10 @@ import pytest
 
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.failed_releases import release_of
-from skep.model.runs import RunRequest
-from skep.model.sets import StackTransfer
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import ApplyOptions
+from skep.model.runs.runs import RunRequest
+from skep.model.stack_backups.stack_transfers import StackTransfer
+from skep.model.views.views import ApplyOptions
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.backups.restic_tags import SEAL_TAG
 from skep.planner.releases.changes import Reach, data_obstacle
 from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application

@@ -7,9 +7,9 @@ import pytest
 
 from skep.controller.repository.stack_history import policy_of, stack_of
 from skep.model.backup_policy import USUAL_KEEP, StackPolicy
-from skep.model.overview import ProblemView
-from skep.model.transfers import TransferKind, TransferRequest
-from skep.model.views import DryRun
+from skep.model.views.overview import ProblemView
+from skep.model.views.views import DryRun
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from skep.planner.backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.sim.sets.application import BACKUP, UPLOADS, Application, repository_of_a_lost_swarm, with_application

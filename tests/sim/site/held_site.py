@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Service
-from skep.model.exec import STDOUT, ExecRequest
-from skep.model.holds import HOLD_HEADER, HoldEnd, is_hold
+from skep.model.docker.engine import Service
+from skep.model.docker.exec import STDOUT, ExecRequest
+from skep.model.domains.held_requests import HOLD_HEADER, HoldEnd, is_hold
+from skep.model.domains.proxy_settings import FILES_FLAG, OWN_NAMES_OPTION, QUICK_RELOAD_FLAG, TRANSPORTS_FILE
 from skep.model.json import object_at
-from skep.model.proxy_settings import FILES_FLAG, OWN_NAMES_OPTION, QUICK_RELOAD_FLAG, TRANSPORTS_FILE
 from skep.planner.urls.connections import connect_command
 from tests.fakes.engine import FakeEngine
 from tests.fakes.process import EchoProcess

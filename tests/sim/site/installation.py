@@ -7,10 +7,10 @@ from typing import Any
 
 from skep.model.alerts import Alert, AlertState, Receiver, ReceiverKind
 from skep.model.errors import UnavailableError
-from skep.model.sets import StackTransferKind, StackTransferRequest
 from skep.model.spec import StackSpec
 from skep.model.stack import ServiceOptions
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.store.memory import MemoryStore

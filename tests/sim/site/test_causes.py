@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.commands.status import status
-from skep.model.restic import HELPER_IMAGE
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.model.spec import Kind
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.alerts.text import text_of, title_of
 from tests.api.bodies import as_json
 from tests.cli.test_domain_views import Server

@@ -9,11 +9,11 @@ from unittest.mock import patch
 import pytest
 
 from skep.controller.charts.day import SubjectKind
-from skep.model.charts import STEP_S, Chart, ChartsView
-from skep.model.engine import Compute, UseCounters
+from skep.model.docker.engine import Compute, UseCounters
 from skep.model.errors import UnavailableError
 from skep.model.stack import ServiceOptions
-from skep.model.views import Caller
+from skep.model.views.charts import STEP_S, Chart, ChartsView
+from skep.model.views.views import Caller
 from tests.sim.controller import Simulation, managers, workers, workload
 from tests.sim.loop import SimClock, run
 from tests.sim.stack_files import request, service, shop

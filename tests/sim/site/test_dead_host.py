@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from skep.model.restic import HELPER_IMAGE
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.restic.restic import HELPER_IMAGE
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.alerts.text import text_of
 from tests.fakes.restic import REPOSITORY
 from tests.sim.loop import run

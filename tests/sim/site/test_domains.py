@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.alerts import Message
-from skep.model.exec import STDOUT, ExecRequest
+from skep.model.docker.exec import STDOUT, ExecRequest
+from skep.model.domains.urls import DomainView, UrlView
 from skep.model.spec import Key, StackSpec
-from skep.model.urls import DomainView, UrlView
-from skep.model.views import ChangeView
+from skep.model.views.views import ChangeView
 from skep.planner.alerts.text import text_of, title_of
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack

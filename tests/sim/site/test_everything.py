@@ -10,10 +10,10 @@ import pytest
 from skep.controller.repository.records import RESTORED_PATH
 from skep.model.errors import BugError, SkepError
 from skep.model.maintenance import RoundState
-from skep.model.runs import RunRequest, RunState
-from skep.model.sets import StackTransferKind
+from skep.model.runs.runs import RunRequest, RunState
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind
+from skep.model.stack_backups.stack_transfers import StackTransferKind
+from skep.model.volume_backups.transfers import TransferKind
 from tests.fakes.host_control import Outcome
 from tests.fakes.kernel import Faults
 from tests.sim.maintenance.maintained import ANN, COMMAND, HOSTS, WEB

@@ -4,8 +4,8 @@ import pytest
 
 from skep.controller.domains.hold_checks import CONFIRM_S, Held, HoldChecks
 from skep.controller.domains.proxies import Proxies
+from skep.model.domains.held_requests import BLACKOUT_MAX_S, hold_name
 from skep.model.errors import UnavailableError
-from skep.model.holds import BLACKOUT_MAX_S, hold_name
 from skep.model.json import JsonObject
 from skep.model.spec import Key
 from tests.sim.maintenance.maintained import ANN

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
+from skep.model.domains.held_requests import CLOSED_NAME
 from skep.model.errors import InvalidError
-from skep.model.holds import CLOSED_NAME
 from skep.model.spec import Key, Kind
 from tests.sim.site.held_site import PROXY, HeldSite, held, shop
 from tests.sim.site.test_domains import ANN

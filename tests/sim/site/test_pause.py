@@ -4,9 +4,9 @@ from copy import deepcopy
 
 import pytest
 
-from skep.model import restic
 from skep.model.errors import RefusedError, RejectedError
-from skep.model.transfers import TransferKind
+from skep.model.restic import restic
+from skep.model.volume_backups.transfers import TransferKind
 from skep.planner.alerts.text import title_of
 from skep.store.documents import PAUSES_PATH, UPKEEP_PATH
 from tests.fakes.restic import REPOSITORY

@@ -5,14 +5,14 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import pytest
 
-from skep.model.charts import Quantity
-from skep.model.domains import router_mark, router_name
-from skep.model.exec import STDOUT, ExecRequest, ExecResult
-from skep.model.holds import hold_router
-from skep.model.proxy_settings import FALLBACK_ROUTER, METRICS_FLAGS
-from skep.model.requests import RequestsView
+from skep.model.docker.exec import STDOUT, ExecRequest, ExecResult
+from skep.model.domains.domains import router_mark, router_name
+from skep.model.domains.held_requests import hold_router
+from skep.model.domains.proxy_settings import FALLBACK_ROUTER, METRICS_FLAGS
+from skep.model.domains.requests import RequestsView
+from skep.model.domains.urls import UrlCheck, UrlReply
 from skep.model.spec import Key
-from skep.model.urls import UrlCheck, UrlReply
+from skep.model.views.charts import Quantity
 from skep.planner.alerts.text import text_of
 from skep.planner.requests.counters import COUNTERS_COMMAND
 from skep.planner.requests.reports import NO_COUNTERS

@@ -4,10 +4,10 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.model.installed import ExpectedServers, RepositoryAccess
+from skep.model.installation.installed import ExpectedServers, RepositoryAccess
 from skep.model.maintenance import RoundStep
-from skep.model.sets import StackTransferKind
 from skep.model.spec import Key
+from skep.model.stack_backups.stack_transfers import StackTransferKind
 from skep.store.documents import REPOSITORY_ACCESS_PATH, encode
 from tests.fakes.restic import REPOSITORY
 from tests.sim.maintenance.maintained import ANN

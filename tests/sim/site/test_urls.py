@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.maintenance import RoundStep
 from skep.model.spec import Key
-from skep.model.transfers import TransferKind
+from skep.model.volume_backups.transfers import TransferKind
 from tests.sim.maintenance.maintained import ANN
 from tests.sim.own_hosts import B, C
 from tests.sim.site.installation import URL, Installation, installed

@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.domain_history import DomainHistoryView, Wait
-from skep.model.urls import UrlState
+from skep.model.domains.domain_history import DomainHistoryView, Wait
+from skep.model.domains.urls import UrlState
 from tests.sim.own_hosts import A, B, C
 from tests.sim.site.held_site import HeldSite, held, shop
 

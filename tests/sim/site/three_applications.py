@@ -13,10 +13,10 @@ from starlette.types import Message
 from skep.api.app import create_api
 from skep.cli.client import Client
 from skep.cli.commands.status import status
-from skep.model.domains import router_name
-from skep.model.exec import ExecRequest
-from skep.model.installed import Installed, ServerReply
-from skep.model.restic import HELPER_IMAGE
+from skep.model.docker.exec import ExecRequest
+from skep.model.domains.domains import router_name
+from skep.model.installation.installed import Installed, ServerReply
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.planner.requests.counters import COUNTERS_COMMAND
 from skep.system.blocking_http import Request, Response
 from tests.fakes.engine import FakeEngine

@@ -8,11 +8,11 @@ from typing import Any
 
 from skep.controller.source.source import Source
 from skep.model.alerts import Alert, AlertState
-from skep.model.installed import ExpectedServers, Installed, ServerReply
-from skep.model.restic import HELPER_IMAGE
-from skep.model.source import SourceOptions, SourceView
+from skep.model.installation.installed import ExpectedServers, Installed, ServerReply
+from skep.model.restic.restic import HELPER_IMAGE
+from skep.model.source.source import SourceOptions, SourceView
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.fakes.source import mark_of

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.spec import StackSpec
-from skep.model.views import ApplyOptions
+from skep.model.views.views import ApplyOptions
 from tests.fakes.source import mark_of
 from tests.sim.source.followed import BOB, Followed, scenario, stack
 from tests.sim.stack_files import request

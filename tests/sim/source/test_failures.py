@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.source.changes import StackChanges
 from skep.model.errors import RefusedError, RejectedError
-from skep.model.source import IMAGE_WAIT_S
+from skep.model.source.source import IMAGE_WAIT_S
 from skep.planner.source.reports import OUTAGE_S
 from tests.fakes.restic import REPOSITORY
 from tests.sim.recovery.test_restored_backups import backup

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.model.errors import InvalidError
-from skep.model.installed import RepositoryAccess
+from skep.model.installation.installed import RepositoryAccess
 from skep.model.spec import StackSpec
-from skep.model.views import ApplyOptions
+from skep.model.views.views import ApplyOptions
 from tests.fakes.restic import REPOSITORY
 from tests.sim.source.followed import BOB, Followed, scenario
 from tests.sim.stack_files import request

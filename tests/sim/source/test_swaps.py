@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.model.installed import RepositoryAccess
+from skep.model.installation.installed import RepositoryAccess
 from skep.model.spec import StackSpec
-from skep.model.volume_views import VolumeRequest
+from skep.model.views.volume_views import VolumeRequest
 from tests.fakes.restic import REPOSITORY
 from tests.sim.source.followed import BOB, Followed, play, scenario, stack
 from tests.sim.stack_files import SHOP

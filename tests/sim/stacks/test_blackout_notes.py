@@ -1,7 +1,7 @@
 """The notes of deploys, rollbacks and restarts about requests that wait or fail while a service is replaced."""
 
 from skep.model.spec import Key
-from skep.model.views import DryRun
+from skep.model.views.views import DryRun
 from tests.sim.domain_site import DomainSite
 from tests.sim.maintenance.test_domain_checks import OFFICE, WITH_SUBNET, Site, with_site, without
 from tests.sim.stack_files import request

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from unittest.mock import patch
 
-from skep.model.layers import ARRIVING, is_temporary, leaving_repository
+from skep.model.builds.layers import ARRIVING, is_temporary, leaving_repository
 from tests.fakes.engine_local import LocalCalls
 from tests.sim.stacks.test_builds import ONE, THREE, TWO, Site, story
 

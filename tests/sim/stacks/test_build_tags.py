@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.build_views import BuildState
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.build_views import BuildState
+from skep.model.builds.builds import BUILD_PREFIX
 from skep.model.errors import UnavailableError
 from tests.fakes.engine_local import LocalCalls
 from tests.sim.stacks.test_builds import ONE, Site, story

@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from skep.model.build_views import BuildState
-from skep.model.builds import BUILD_PREFIX
-from skep.model.cleaning import Keep
-from skep.model.engine import StaticCluster
+from skep.model.builds.build_views import BuildState
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.disks.cleaning import Keep
+from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError, RejectedError, UnavailableError
-from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.overview import ProblemView
+from skep.model.views.views import Caller
 from skep.planner.builds import KEPT_S
 from tests.fakes.engine_local import LocalCalls
 from tests.fakes.host import Host

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.json import JsonObject, object_at
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from skep.planner.render.anonymous_volumes import is_named_by_docker
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.stack_files import SHOP

@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.model.domain_history import DomainHistoryView
+from skep.model.domains.domain_history import DomainHistoryView
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.planner.urls.history import KEPT_S
 from tests.sim.stack_project import Project, simulated
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.domains import router_name
+from skep.model.domains.domains import router_name
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key
-from skep.model.views import Caller, StackPlanView
+from skep.model.views.views import Caller, StackPlanView
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text
 from tests.sim.stack_files import request

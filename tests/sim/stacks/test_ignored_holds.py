@@ -2,14 +2,14 @@
 
 from collections.abc import Awaitable, Callable
 
+from skep.model.domains.held_requests import HOLD_LABEL, hold_name, hold_router
+from skep.model.domains.routers import router_labels
 from skep.model.errors import SkepError
-from skep.model.holds import HOLD_LABEL, hold_name, hold_router
 from skep.model.json import JsonObject
 from skep.model.maintenance import RoundRequest, Work
-from skep.model.routers import router_labels
 from skep.model.spec import Key, StackSpec
 from skep.model.stack import ServiceOptions, StackContents
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from tests.fakes.probes import Condition
 from tests.sim.domain_site import DomainSite
 from tests.sim.maintenance.test_domain_checks import OFFICE, WITH_SUBNET, Site, with_site

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from skep.model.images import unaliased
-from skep.model.views import Caller
+from skep.model.docker.images import unaliased
+from skep.model.views.views import Caller
 from tests.fakes.engine_local import _image_id
 from tests.fakes.swarm import SimNode
 from tests.sim.stack_files import SHOP

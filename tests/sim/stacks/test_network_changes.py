@@ -7,7 +7,7 @@ import pytest
 from skep.model.errors import InvalidError
 from skep.model.lifecycle import Verb
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.stack_project import Project, changes, simulated
 
 

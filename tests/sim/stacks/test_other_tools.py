@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.overview import Attention
+from skep.model.views.overview import Attention
 from tests.fakes.tasks import SimService
 from tests.sim.controller import workload
 from tests.sim.stack_project import Project, simulated

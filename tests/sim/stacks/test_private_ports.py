@@ -3,8 +3,8 @@
 import pytest
 
 from skep.model.errors import InvalidError
-from skep.model.risks import Road, Sender
-from skep.model.views import ApplyOptions, Caller
+from skep.model.stacks.risks import Road, Sender
+from skep.model.views.views import ApplyOptions, Caller
 from tests.sim.stack_files import SHOP, request
 from tests.sim.stack_project import Project, simulated
 

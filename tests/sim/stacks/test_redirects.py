@@ -8,7 +8,7 @@ import pytest
 
 from skep.model.errors import InvalidError
 from skep.model.spec import Key
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text
 from tests.sim.domain_site import PROXY_FILE

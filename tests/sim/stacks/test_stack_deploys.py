@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from skep.controller.control_plane import ControlPlane
+from skep.model.docker.images import unaliased
 from skep.model.errors import InvalidError, RefusedError, SkepError
-from skep.model.images import unaliased
 from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, StackService
-from skep.model.views import ApplyOptions, Caller, KeyView
+from skep.model.views.views import ApplyOptions, Caller, KeyView
 from skep.planner.render.service_spec import image_of
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults

@@ -3,9 +3,9 @@
 import pytest
 
 from skep.controller.features.dependencies import Options
+from skep.model.docker.images import unaliased
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.images import unaliased
-from skep.model.views import Caller, DryRun
+from skep.model.views.views import Caller, DryRun
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, changes, simulated
 

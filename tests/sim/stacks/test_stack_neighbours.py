@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.spec import StackSpec
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.parse import SourceFile

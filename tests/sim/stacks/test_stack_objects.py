@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from skep.model.errors import SkepError
-from skep.model.views import Caller, FieldView
+from skep.model.views.views import Caller, FieldView
 from skep.store.memory import MemoryStore
 from tests.fakes.kernel import Faults
 from tests.sim.stack_files import SHOP, request

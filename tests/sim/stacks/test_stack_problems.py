@@ -1,6 +1,6 @@
 """The problems of a stack name the right generation, and recommend a rollback only if it helps."""
 
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.sim.stack_files import SHOP, service
 from tests.sim.stacks.test_stack_deploys import MISSING, Shop, scenario
 

@@ -11,10 +11,10 @@ import pytest
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.service_changes import ServiceChange
 from skep.controller.stacks.survey import Surveyor
+from skep.model.docker.images import with_tag
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
-from skep.model.images import with_tag
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import ApplyOptions, Caller, FieldView, StackTotalsView, UnmanagedStackView
+from skep.model.views.views import ApplyOptions, Caller, FieldView, StackTotalsView, UnmanagedStackView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import group, texts, workload
 from tests.sim.stack_files import SHOP, request

@@ -8,9 +8,9 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.wait import Goal, ProgressLine, judge
-from skep.model.images import unaliased
+from skep.model.docker.images import unaliased
 from skep.model.spec import Key, Kind
-from skep.model.views import Caller
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour

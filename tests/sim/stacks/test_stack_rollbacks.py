@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from skep.cli.stack_tables import plan_lines
-from skep.model.images import unaliased
-from skep.model.views import Caller
+from skep.model.docker.images import unaliased
+from skep.model.views.views import Caller
 from tests.api.bodies import as_json
 from tests.sim.stack_files import SHOP, request
 from tests.sim.stack_project import Project, simulated

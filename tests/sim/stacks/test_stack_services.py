@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import PinnedImage
-from skep.model.images import unaliased
+from skep.model.docker.engine import PinnedImage
+from skep.model.docker.images import unaliased
 from skep.model.stack import StackService
-from skep.model.views import ApplyOptions, Caller, KeyView
+from skep.model.views.views import ApplyOptions, Caller, KeyView
 from skep.planner.render.stack_service import desired_spec
 from skep.specs.stack_service import workload_of
 from skep.store.memory import MemoryStore

@@ -7,7 +7,7 @@ import pytest
 from skep.controller.stacks.service_changes import ServiceChange
 from skep.model.errors import InvalidError
 from skep.model.spec import StackSpec
-from skep.model.views import Caller, KeyView, StackPlanView
+from skep.model.views.views import Caller, KeyView, StackPlanView
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.sim.container_farm import Farm, farmed

@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.engine import Volume
-from skep.model.views import KeyView, StackPlanView
+from skep.model.docker.engine import Volume
+from skep.model.views.views import KeyView, StackPlanView
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, simulated

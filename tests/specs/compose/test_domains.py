@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 import trustme
 
-from skep.model.passwords import login_tokens
+from skep.model.domains.passwords import login_tokens
 from skep.model.spec import StackSpec
 from skep.specs.canonical import from_json, hidden_text, to_json
 from skep.specs.compose.reader import Stack

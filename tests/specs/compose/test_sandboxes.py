@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from skep.model.defaults import NEW_DEFAULTS
+from skep.model.domains.passwords import password_digest
 from skep.model.errors import InvalidError
-from skep.model.passwords import password_digest
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK, Sandbox
 from skep.specs.compose.folder import FolderFiles, FolderStack, read_folder, read_sandbox, sandboxes_in
 from skep.specs.compose.host import Host, StackFolder

@@ -9,7 +9,7 @@ import pytest
 from skep.controller.stacks.first_install import faults_on_new_swarm
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS, Defaults
 from skep.model.errors import InvalidError
-from skep.model.open_ports import open_ports, ports_text
+from skep.model.stacks.open_ports import open_ports, ports_text
 from skep.planner.render.service_spec import serves
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.ports import port_remarks

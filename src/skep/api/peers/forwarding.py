@@ -22,7 +22,7 @@ from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
 from skep.api.access import LEADER_PATH, Credential, Role
-from skep.model.installed import ServerReply
+from skep.model.installation.installed import ServerReply
 from skep.model.json import JsonObject
 from skep.model.person import PERSON_HEADER
 

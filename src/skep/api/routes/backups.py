@@ -16,7 +16,13 @@ from skep.api.schemas import Body, response_schema
 from skep.controller.backups.transfers import Transfers
 from skep.model.backup_policy import While
 from skep.model.errors import Fault, InvalidError
-from skep.model.transfers import Transfer, TransferKind, TransferPlanView, TransferRequest, VolumeHistoryView
+from skep.model.volume_backups.transfers import (
+    Transfer,
+    TransferKind,
+    TransferPlanView,
+    TransferRequest,
+    VolumeHistoryView,
+)
 
 LATEST = "latest"
 """Stands for the ID of the running transfer, or else of the last one."""

@@ -11,8 +11,8 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import Body, list_schema
 from skep.controller.builds.builds import Builds
 from skep.controller.stacks.deliveries import Deliveries
-from skep.model.build_record import PATTERNS, BuildRecord
-from skep.model.stack_records import NamedRecord, StackRecordsView
+from skep.model.builds.build_record import PATTERNS, BuildRecord
+from skep.model.builds.stack_records import NamedRecord, StackRecordsView
 
 _StackName = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]*$", max_length=128)]
 

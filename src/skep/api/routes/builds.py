@@ -9,8 +9,8 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import Body, response_schema
 from skep.controller.builds.backups import BuildBackups
 from skep.controller.builds.builds import Builds
-from skep.model.build_views import BuildsView
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.build_views import BuildsView
+from skep.model.builds.builds import BUILD_PREFIX
 
 _NAME = rf"^{BUILD_PREFIX.replace('.', '[.]')}[a-z0-9._/-]+:[A-Za-z0-9_][A-Za-z0-9_.-]*$"
 

@@ -6,7 +6,7 @@ from skep.api.errors import COMMON_ERRORS
 from skep.api.schemas import response_schema
 from skep.controller.charts.day import SubjectKind
 from skep.controller.charts.sampler import Sampler
-from skep.model.charts import ChartsView
+from skep.model.views.charts import ChartsView
 
 
 def charts_router(sampler: Sampler) -> APIRouter:

@@ -10,7 +10,7 @@ from skep.api.requests import caller
 from skep.api.schemas import Body, response_schema
 from skep.controller.disks.disks import Disks
 from skep.controller.disks.room import BuildRoom
-from skep.model.cleaning import CleaningView, NodeCleaningView
+from skep.model.disks.cleaning import CleaningView, NodeCleaningView
 
 
 class CleanBody(Body):

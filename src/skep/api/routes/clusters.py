@@ -10,7 +10,7 @@ from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.operations.nodes import Nodes
 from skep.controller.status.status import Status
-from skep.model.views import (
+from skep.model.views.views import (
     ClusterView,
     ExportView,
     NodeChangeView,

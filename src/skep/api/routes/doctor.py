@@ -7,7 +7,7 @@ from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import response_schema
 from skep.controller.doctor.doctor import Doctor
-from skep.model.doctor import Checkup
+from skep.model.doctor.doctor import Checkup
 
 
 def doctor_router(doctor: Doctor) -> APIRouter:

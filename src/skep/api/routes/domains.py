@@ -5,7 +5,7 @@ from fastapi import APIRouter
 from skep.api.errors import COMMON_ERRORS
 from skep.api.schemas import list_schema
 from skep.controller.domains.histories import DomainHistories
-from skep.model.domain_history import DomainHistoryView
+from skep.model.domains.domain_history import DomainHistoryView
 
 
 def domains_router(histories: DomainHistories) -> APIRouter:

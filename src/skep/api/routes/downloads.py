@@ -15,8 +15,8 @@ from skep.api.routes.backups import TIME_S_MAX
 from skep.api.routes.events import HEARTBEAT_S
 from skep.api.websocket_sessions import receive, receive_start, send, session_router, while_connected
 from skep.controller.sets.downloads import Downloads
-from skep.model.downloads import Download, DownloadRequest
 from skep.model.errors import DisconnectedError, Fault, InvalidError
+from skep.model.stack_backups.downloads import Download, DownloadRequest
 
 STALL_S = 600.0
 """A client that reads nothing for this long loses its download, which holds a job and one of few slots."""

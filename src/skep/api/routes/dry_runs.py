@@ -9,7 +9,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import list_schema, response_schema
 from skep.controller.commands.dry_runs import DryRuns
 from skep.model.spec import Key, Kind
-from skep.model.views import DryRun, PlanView
+from skep.model.views.views import DryRun, PlanView
 
 
 def dry_run_router(dry_runs: DryRuns, kind: Kind) -> APIRouter:

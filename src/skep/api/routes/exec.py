@@ -11,8 +11,8 @@ from starlette.websockets import WebSocket
 from skep.api.messages import EXEC_MESSAGES, ExecExited, ExecStarted
 from skep.api.websocket_sessions import receive, receive_start, send, session_router, while_connected
 from skep.controller.operations.exec_sessions import ExecSessions
+from skep.model.docker.exec import ExecRequest, ExecTarget
 from skep.model.errors import Fault, InvalidError
-from skep.model.exec import ExecRequest, ExecTarget
 from skep.ports import Process
 
 SHELL = ("sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")

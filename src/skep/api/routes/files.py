@@ -15,7 +15,7 @@ from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Kind
-from skep.model.views import (
+from skep.model.views.views import (
     ApplyOptions,
     ChangeView,
     DryRun,

@@ -13,7 +13,7 @@ from skep.api.messages import FORWARD_MESSAGES, ForwardStarted, ForwardStopped
 from skep.api.websocket_sessions import receive, receive_start, send, session_router, while_connected
 from skep.controller.operations.forward_sessions import ForwardSessions
 from skep.model.errors import Fault, InvalidError
-from skep.model.forward import PORT_MAX, ForwardTarget
+from skep.model.swarm.forward import PORT_MAX, ForwardTarget
 
 
 class _Start(msgspec.Struct, tag="start", forbid_unknown_fields=True):

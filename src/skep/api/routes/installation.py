@@ -17,10 +17,10 @@ from skep.controller.doctor.encryption import Encryption
 from skep.controller.features.installation import InstallationFeature
 from skep.controller.features.pause import PauseFeature
 from skep.model.defaults import DefaultsName
-from skep.model.encryption import EncryptionView
+from skep.model.doctor.encryption import EncryptionView
 from skep.model.errors import RefusedError
-from skep.model.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
-from skep.model.rebuild import RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
+from skep.model.installation.installed import ExpectedServers, PauseView, RepositoryDelivery, RepositoryOffer
+from skep.model.installation.rebuild import RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
 from skep.model.spec import StackSpec
 from skep.specs.parse import parse
 

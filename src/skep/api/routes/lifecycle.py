@@ -12,7 +12,7 @@ from skep.api.schemas import Body, list_schema
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.model.lifecycle import Verb
 from skep.model.spec import Key, Kind
-from skep.model.views import ChangeView, PlanView
+from skep.model.views.views import ChangeView, PlanView
 
 SERVICES_MAX = 1000
 NAME_MAX = 255

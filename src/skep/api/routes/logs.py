@@ -19,7 +19,7 @@ from skep.api.routes.events import HEARTBEAT, HEARTBEAT_S
 from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.stream import MergedLog, WorkloadLogs
 from skep.model.errors import Fault, InvalidError, UnavailableError
-from skep.model.logs import SECOND_NS, LogBatch, LogOptions
+from skep.model.logs.logs import SECOND_NS, LogBatch, LogOptions
 
 TAIL_MAX = 10**9
 GREP_MAX = 1000

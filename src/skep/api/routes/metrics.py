@@ -16,10 +16,10 @@ from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
 from skep.api.leadership import Leadership
 from skep.api.routes.events import newest_event
 from skep.controller.control_plane import ControlPlane
+from skep.model.domains.requests import RequestTotals
+from skep.model.domains.urls import UrlState
 from skep.model.leadership import LeaderView
-from skep.model.requests import RequestTotals
-from skep.model.urls import UrlState
-from skep.model.views import ClusterView, Info, KeyView
+from skep.model.views.views import ClusterView, Info, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
 """The states of model.views.EngineView. Each is exported even if its count is 0."""

@@ -13,12 +13,12 @@ from skep.controller.commands.commands import Commands
 from skep.controller.operations.volumes import Volumes
 from skep.controller.status.status import Status
 from skep.model.spec import Key, Kind
-from skep.model.views import (
+from skep.model.views.views import (
     ChangeView,
     KeyView,
     RevisionView,
 )
-from skep.model.volume_views import DescriptionView
+from skep.model.views.volume_views import DescriptionView
 
 
 def reading_router(status: Status, volumes: Volumes, kind: Kind, listing: Listing) -> APIRouter:

@@ -16,7 +16,7 @@ from skep.api.routes.events import HEARTBEAT
 from skep.api.schemas import json_array, response_schema
 from skep.controller.status.status import Status
 from skep.model.errors import SkepError
-from skep.model.overview import Overview, OverviewChange, RemovedItems
+from skep.model.views.overview import Overview, OverviewChange, RemovedItems
 
 HEARTBEAT_S = 5.0
 """The interval between heartbeats. Short, so that a screen soon notices a server that has stopped responding."""

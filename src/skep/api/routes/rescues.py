@@ -12,7 +12,12 @@ from skep.api.routes.sets import StackDrillBody
 from skep.api.routes.volumes import Name
 from skep.api.schemas import response_schema
 from skep.controller.sandboxes.rescues import Rescues
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferPlanView, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import (
+    StackTransfer,
+    StackTransferKind,
+    StackTransferPlanView,
+    StackTransferRequest,
+)
 
 
 class RescueBody(StackDrillBody):

@@ -19,8 +19,8 @@ from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import ScheduleViews
 from skep.model.errors import Fault, InvalidError
-from skep.model.runs import Run, RunPlanView, RunRequest
-from skep.model.schedules import ScheduleView
+from skep.model.runs.runs import Run, RunPlanView, RunRequest
+from skep.model.runs.schedules import ScheduleView
 from skep.planner.runs.reports import for_viewers
 
 TIMEOUT_S_MAX = 366 * 86400

@@ -14,7 +14,7 @@ from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
 from skep.controller.stacks.service_changes import ServiceChange, ServiceChanges, ServiceFieldsView
 from skep.model.spec import Kind
-from skep.model.views import ApplyOptions, ChangeView, PlanView
+from skep.model.views.views import ApplyOptions, ChangeView, PlanView
 
 
 class ServiceChangeBody(Body):

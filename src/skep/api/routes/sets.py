@@ -19,7 +19,7 @@ from skep.api.routes.volumes import Name
 from skep.api.schemas import Body, response_schema
 from skep.controller.sets.transfers import StackTransfers
 from skep.model.errors import Fault, InvalidError
-from skep.model.sets import (
+from skep.model.stack_backups.stack_transfers import (
     StackBackupsView,
     StackTransfer,
     StackTransferKind,

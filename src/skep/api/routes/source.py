@@ -9,10 +9,10 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
 from skep.api.schemas import Body, response_schema
 from skep.controller.source.source import Source
-from skep.model.commit import branch_fault
 from skep.model.errors import Fault, InvalidError, NotFoundError
-from skep.model.source import SourcePlanView, SourceView
-from skep.model.views import Caller
+from skep.model.source.commit import branch_fault
+from skep.model.source.source import SourcePlanView, SourceView
+from skep.model.views.views import Caller
 
 
 class SourcePlanBody(Body):

@@ -37,12 +37,12 @@ from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
 from skep.model.defaults import DEFAULTS, DefaultsName
-from skep.model.delivery import DeliveryView
+from skep.model.domains.urls import UrlView
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
-from skep.model.urls import UrlView
-from skep.model.views import (
+from skep.model.stacks.delivery import DeliveryView
+from skep.model.views.views import (
     ApplyOptions,
     ChangeView,
     KeyView,

@@ -14,10 +14,10 @@ from skep.api.schemas import response_schema
 from skep.controller.commands.commands import Commands
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError, UnavailableError
-from skep.model.risks import Road, Sender
 from skep.model.spec import Kind
+from skep.model.stacks.risks import Road, Sender
 from skep.model.user_text import decode
-from skep.model.views import ApplyOptions, ChangeView
+from skep.model.views.views import ApplyOptions, ChangeView
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
 from skep.specs.validation import COUNT_MAX
 

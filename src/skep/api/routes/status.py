@@ -9,11 +9,11 @@ from skep.api.listing import Listing, only
 from skep.api.schemas import json_array, list_schema, response_schema
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Server
-from skep.model.images import ImageName
-from skep.model.overview import ProblemView
+from skep.model.docker.images import ImageName
 from skep.model.spec import Kind
-from skep.model.views import Info, KeyView
-from skep.model.volume_views import StackBackupAges
+from skep.model.views.overview import ProblemView
+from skep.model.views.views import Info, KeyView
+from skep.model.views.volume_views import StackBackupAges
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from fastapi import APIRouter, Query
 from skep.api.errors import COMMON_ERRORS
 from skep.api.schemas import list_schema
 from skep.controller.domains.urls import Urls
-from skep.model.urls import UrlView
+from skep.model.domains.urls import UrlView
 
 
 def urls_router(urls: Urls) -> APIRouter:

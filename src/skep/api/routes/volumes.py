@@ -11,7 +11,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.schemas import Body, response_schema
 from skep.controller.operations.volumes import Volumes
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
+from skep.model.views.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 
 Name = Annotated[str, Field(min_length=1, max_length=255)]
 """The name of a volume, node or snapshot. It must not be empty, because leaving a name out selects other data."""

@@ -13,7 +13,7 @@ from skep.cli.responses import Transfer, TransferPlanView, VolumeHistoryView
 from skep.cli.saved_copies import opening_lines
 from skep.cli.transfer_requests import ASK_S, TransferRequests
 from skep.cli.volume_tables import removal_command, saving_command, short_id
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 
 
 def backup(client: Client, name: str, during: str | None, node: str | None, **options: Any) -> None:

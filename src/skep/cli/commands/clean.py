@@ -9,8 +9,8 @@ from skep.cli.client import Client
 from skep.cli.errors import CommandError
 from skep.cli.output import Table, age, emit, plain, show_whole
 from skep.cli.responses import CleaningView, NodeCleaningView
-from skep.model.disks import DiskUse
-from skep.model.sizes import size_text
+from skep.model.disks.disks import DiskUse
+from skep.model.formats.sizes import size_text
 
 CLEAN_S = 3600.0
 """The timeout of the request. A node may have hundreds of images, and each takes a lookup and a removal."""

@@ -14,7 +14,7 @@ from skep.cli.output import Table, emit, moment, show
 from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
 from skep.cli.spec_files import post_files, read_specs
 from skep.cli.stack_files import StackFlags
-from skep.model.timetable import first_due_times_s
+from skep.model.formats.timetable import first_due_times_s
 from skep.model.user_text import decode
 from skep.notify import apprise_process
 from skep.settings import SETTINGS, Settings

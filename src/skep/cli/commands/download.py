@@ -20,8 +20,8 @@ from skep.cli.output import moment, plain, print_data, say, tell
 from skep.cli.volume_tables import short_id
 from skep.cli.websocket import session_messages
 from skep.installation.checkout import would_be_added
-from skep.model.downloads import Download
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
+from skep.model.stack_backups.downloads import Download
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

@@ -10,7 +10,7 @@ from skep.cli.forward.forwarder import Forwarder, listening
 from skep.cli.forward.session import targets
 from skep.cli.values import PortPair
 from skep.installation.folder import Folder
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from skep.system.ssh.connections import Ssh
 
 

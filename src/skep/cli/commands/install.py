@@ -40,7 +40,7 @@ from skep.installation.stack_files import first_install_faults, setup_of, stack_
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError
-from skep.model.rebuild import RebuildImages
+from skep.model.installation.rebuild import RebuildImages
 from skep.model.spec import WorkloadSpec
 from skep.model.suggest import NO_RECEIVER
 from skep.planner.installation.build_records import Purpose

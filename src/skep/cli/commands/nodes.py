@@ -14,7 +14,7 @@ from skep.cli.output import Table, emit, flush, plain, say, show_whole, tell
 from skep.cli.polling import poll
 from skep.cli.responses import DrainEffectView, DrainMove, NodeChangeView, NodeListView, NodeView, Problem
 from skep.cli.wait import PlainProgress, check_detach
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 OUTAGE_S_MAX = 60.0
 """Time allowed for a server restart or a leader election while waiting for a drain."""

@@ -17,7 +17,7 @@ from skep.cli.question import ask, can_ask
 from skep.cli.responses import Run, RunPlanView, ScheduleView
 from skep.cli.schedule_tables import jobs
 from skep.cli.wait import check_detach
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 from skep.model.remarks import Severity
 
 ACTIVE = ("starting", "running")

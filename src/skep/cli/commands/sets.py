@@ -23,7 +23,7 @@ from skep.cli.watched import await_watch
 from skep.installation.selection import selected_marker, site_command
 from skep.model import suggest
 from skep.model.folder import STACKS
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 
 
 def backup(client: Client, name: str, confirmed: bool, form: str, **options: Any) -> None:

@@ -12,7 +12,7 @@ from skep.cli.responses import SourcePlanView, SourceView
 from skep.cli.source_reports import plan_lines, release_lines, status_lines
 from skep.cli.source_tables import PATH, PLAN_S, progress_text, short, state_text
 from skep.cli.wait import open_progress
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 
 GOES_ON = "The server goes on. See `skep source status`."
 

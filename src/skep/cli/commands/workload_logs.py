@@ -20,7 +20,7 @@ from skep.cli.output import RESET, is_colourful, plain, printing, without_contro
 from skep.cli.periods import Period, parse_period
 from skep.cli.responses import LogSource, LogWarning, OutputLine, ReleaseMark
 from skep.cli.values import parse_time_ns
-from skep.model.logs import DISORDER_NS, SECOND_NS
+from skep.model.logs.logs import DISORDER_NS, SECOND_NS
 
 Events = Iterator[LogMessage]
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from skep.cli.errors import CommandError
 from skep.installation.hosts.passphrases import Passphrases
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from skep.specs.endpoints import SshTarget, ssh_target
 from skep.system.ssh.connections import STOP_TIMEOUT_S, Session, Ssh, as_root
 from skep.system.ssh.streams import BEGIN, relay, skip_login

@@ -14,7 +14,7 @@ from skep.cli.errors import CommandError
 from skep.cli.forward.container_port import ContainerPorts, PortClosedError, place_of
 from skep.cli.output import flush, plain, say
 from skep.model.errors import SkepError
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 from skep.system.ssh.streams import serve_connections
 
 WAIT_S = 60.0

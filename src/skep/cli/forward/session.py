@@ -13,7 +13,7 @@ from skep.cli.client import Client, is_outage
 from skep.cli.errors import CommandError
 from skep.cli.responses import ForwardStarted, ForwardStopped, SessionFailed
 from skep.cli.websocket import session_messages
-from skep.model.forward import ForwardTarget
+from skep.model.swarm.forward import ForwardTarget
 
 RETRY_S = 2.0
 """The pause between requests for a session, while no replica runs or no server leads."""

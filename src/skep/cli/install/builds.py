@@ -11,7 +11,7 @@ from skep.cli.polling import poll
 from skep.cli.responses import BuildCopyView, BuildsView, DescriptionView
 from skep.installation.builds.origins import Source
 from skep.installation.folder import Folder
-from skep.model.builds import is_build, readable
+from skep.model.builds.builds import is_build, readable
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.specs.compose.folder import FolderStack
 

@@ -28,8 +28,8 @@ from skep.cli.responses import ExpectedServers
 from skep.installation.ignored import files_of
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import LackingBuildsError, Preview
-from skep.model.build_record import Records
-from skep.model.installation import HostState
+from skep.model.builds.build_record import Records
+from skep.model.installation.installation import HostState
 from skep.planner.stacks.delivery import held_back
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget

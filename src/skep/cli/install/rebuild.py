@@ -18,16 +18,16 @@ from skep.cli.polling import poll
 from skep.cli.responses import RebuildBuildsView, RebuildView
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Console, LackingBuildsError
-from skep.model.build_record import Records
-from skep.model.engine import Node
+from skep.model.builds.build_record import Records
+from skep.model.builds.stack_records import by_name
+from skep.model.docker.engine import Node
 from skep.model.errors import did_you_mean
-from skep.model.gaps import GapKind
-from skep.model.installation import HostState
-from skep.model.rebuild import RebuildImages
-from skep.model.restic import Repository
+from skep.model.installation.installation import HostState
+from skep.model.installation.rebuild import RebuildImages
+from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.stack_records import by_name
-from skep.model.volumes import is_on_disk
+from skep.model.stack_backups.gaps import GapKind
+from skep.model.volumes.volumes import is_on_disk
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
 from skep.planner.sets.gaps import ClusterContents, gaps

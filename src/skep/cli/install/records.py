@@ -20,10 +20,10 @@ from skep.installation.folder import display_path
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import StackReader, read_records
 from skep.installation.surroundings import Preview
-from skep.model.build_record import BuildRecord, Records
+from skep.model.builds.build_record import BuildRecord, Records
+from skep.model.builds.stack_records import StackRecordsView, by_name
 from skep.model.errors import RefusedError
 from skep.model.folder import BUILDS_FILE
-from skep.model.stack_records import StackRecordsView, by_name
 from skep.planner.installation.build_records import Purpose, chosen_builds, with_file
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack

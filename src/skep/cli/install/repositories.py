@@ -12,8 +12,8 @@ from skep.cli.output import plain, say
 from skep.cli.polling import poll
 from skep.cli.responses import RepositoryDelivery
 from skep.installation.server_settings import FolderSettings
-from skep.model.installed import RepositoryChange
-from skep.model.restic import Repository
+from skep.model.installation.installed import RepositoryChange
+from skep.model.restic.restic import Repository
 
 PATH = "/v1/installation/repositories"
 

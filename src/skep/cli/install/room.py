@@ -11,7 +11,7 @@ from skep.cli.responses import NodeCleaningView
 from skep.installation.folder import Folder
 from skep.installation.managers import manager_logins
 from skep.model.errors import NoRoomError
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 
 ROOM_S = 3600.0
 """The timeout of the request, which may wait for the upload of a build."""

@@ -12,7 +12,7 @@ from skep.cli.output import plain, say
 from skep.cli.responses import ChangeView, KeyView
 from skep.cli.wait import goals, wait_for
 from skep.installation.folder import Folder, display_path
-from skep.model.durations import age_text
+from skep.model.formats.durations import age_text
 from skep.model.sandboxes import PREVIEW_DAYS, PREVIEWS_MAX, SandboxKind
 from skep.specs.compose.folder import FolderStack
 from skep.specs.compose.shapes import EXTENSION

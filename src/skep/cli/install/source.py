@@ -26,8 +26,8 @@ from skep.installation.checkout import git_output
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.model.json import object_at
-from skep.model.paths import PATH_LABEL
-from skep.model.source import SourceOptions
+from skep.model.source.source import SourceOptions
+from skep.model.stacks.paths import PATH_LABEL
 from skep.specs.compose.folder import FolderStack
 
 RETRY_S = 15.0

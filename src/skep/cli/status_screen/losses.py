@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from skep.cli.output import INDENT, plain
 from skep.cli.responses import BackupAge, ProblemView, StackBackupAges
-from skep.model.durations import age_limit_text
+from skep.model.formats.durations import age_limit_text
 
 _KEEPS_ALL = "It keeps all backups, since some may precede its policy. To keep fewer, write `backup` in its file."
 

@@ -32,7 +32,7 @@ from skep.cli.top.text import (
     flow,
     join,
 )
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 
 GLYPHS = {
     "dead": (RED, "✖"),

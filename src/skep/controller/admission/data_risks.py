@@ -16,12 +16,12 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release, UnsavedGuard
 from skep.controller.volume_pins import Pins
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
-from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.views import ApplyOptions
-from skep.model.volumes import Pin, VolumeSwap, VolumeUse, is_local, kept_volumes
+from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.views.views import ApplyOptions
+from skep.model.volumes.volumes import Pin, VolumeSwap, VolumeUse, is_local, kept_volumes
 from skep.planner.unsaved.settlements import Verdict
 from skep.planner.volumes.database_moves import database_moves
 from skep.planner.volumes.sharing import second_writer_risks

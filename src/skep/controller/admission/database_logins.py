@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.controller.loop.observations import Observations
-from skep.model.exec import ExecRequest
+from skep.model.docker.exec import ExecRequest
 from skep.model.spec import Key, WorkloadSpec
 from skep.planner.volumes.database_logins import ACCEPTED, LoginChange, login_changes
 

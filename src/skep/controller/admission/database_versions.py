@@ -9,10 +9,10 @@ from skep.controller.repository.image_digests import pinned
 from skep.controller.repository.revisions import stopped_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.volume_pins import Pins
-from skep.model.database_images import names_version
-from skep.model.images import unaliased
-from skep.model.risks import Risk
+from skep.model.databases.database_images import names_version
+from skep.model.docker.images import unaliased
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk
 from skep.planner.backups.database_files import database_of
 from skep.planner.backups.database_upgrades import (
     DatabaseImage,

@@ -12,13 +12,13 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at, stop_notes, stopped_by
 from skep.controller.repository.specs import SpecCatalog, is_unchanged, next_document
+from skep.model.docker.images import normal
 from skep.model.errors import SkepError
-from skep.model.images import normal
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
-from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
+from skep.model.views.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
 from skep.planner.data_holds import describe_held_volumes, explain_hold
 from skep.planner.explain.messages import (
     EVERYWHERE,

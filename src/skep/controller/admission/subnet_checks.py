@@ -11,8 +11,8 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
+from skep.model.domains.held_requests import without_carriers
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
-from skep.model.holds import without_carriers
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.doctor import subnets

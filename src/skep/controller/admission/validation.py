@@ -7,7 +7,7 @@ from skep.controller.admission.orphans import Elsewhere, all_here
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.errors import Fault, InvalidError, NotFoundError
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Role

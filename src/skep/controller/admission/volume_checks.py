@@ -18,16 +18,16 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.repository.workload_index import deleted_terms
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.engine import ClusterKind, Node
+from skep.model.docker.engine import ClusterKind, Node
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark, as_notes, as_warnings
-from skep.model.restic import Repository
-from skep.model.service_stop import is_stopped
+from skep.model.restic.restic import Repository
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackContents
-from skep.model.views import ChangeView, PlanView, StackPlanView
-from skep.model.volumes import VolumeSite, backup_policies, kept_volumes
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.views.views import ChangeView, PlanView, StackPlanView
+from skep.model.volumes.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.backups.expected_stops import stop_warnings
 from skep.planner.backups.long_freezes import frequent_warnings
 from skep.planner.backups.members import members_of

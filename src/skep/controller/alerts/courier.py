@@ -16,8 +16,8 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
+from skep.model.domains.urls import DomainView
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.urls import DomainView
 from skep.planner.alerts.outbox import (
     RECEIVER,
     Findings,

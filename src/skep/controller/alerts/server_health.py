@@ -9,7 +9,7 @@ from skep.controller.loop.supervisor import RETRY_S, Supervisor
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.status.overview.monitor import OVERVIEW
 from skep.model.errors import UnavailableError
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.server_problems import store_problem
 from skep.ports import Clock
 from skep.store.documents import WRITE_TEST_PATH

@@ -6,8 +6,8 @@ from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Sched
 from skep.controller.backups.policies import Policies
 from skep.controller.backups.transfers import Transfers
 from skep.controller.maintenance.holds import MaintenanceHolds
-from skep.model.schedules import ScheduleStart
-from skep.model.transfers import TransferKind, TransferRequest, TransferState
+from skep.model.runs.schedules import ScheduleStart
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest, TransferState
 from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.store.documents import BACKUP_SCHEDULES_PATH
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from skep.controller.automation.scheduler import Schedule, Scheduler, Schedules
 from skep.controller.doctor.doctor import Doctor
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.schedules import ScheduleStart
+from skep.model.runs.schedules import ScheduleStart
 from skep.planner.doctor.problems import after_refusal
 from skep.planner.schedules import LATE_MAX_S, Cancel, PassOver, Rewind, Start, Step
 from skep.store.documents import DOCTOR_SCHEDULES_PATH

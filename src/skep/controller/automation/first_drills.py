@@ -12,7 +12,7 @@ from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.stack_history import is_deploy_open
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.transfers import StackTransfers
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.sets.records import undrilled_set
 
 WHY = "no drill has passed for this recipe and image yet"

@@ -16,7 +16,7 @@ from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.repository.stack_history import current_deploy, is_deploy_open
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.transfers import StackTransfers
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.transitions import WAIT_S
 from skep.planner.sets import frequent

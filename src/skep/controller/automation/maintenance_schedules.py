@@ -16,7 +16,7 @@ from skep.controller.repository.revisions import paused_by
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.maintenance import Due, MaintenancePolicy, RoundRequest, RoundState
-from skep.model.schedules import ScheduleStart
+from skep.model.runs.schedules import ScheduleStart
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Role
 from skep.planner.maintenance.reports import skipped_due_time, with_due

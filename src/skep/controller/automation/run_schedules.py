@@ -9,8 +9,8 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
 from skep.controller.status.schedule_views import scheduled_spec, suspension
 from skep.controller.status.status import Status
-from skep.model.runs import RunRequest, RunState
-from skep.model.schedules import ScheduleStart
+from skep.model.runs.runs import RunRequest, RunState
+from skep.model.runs.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
 from skep.planner.runs.reports import job_overdue_s, overdue_problem, run_problem
 from skep.planner.schedules import Cancel, PassOver, Rewind, Start, Step

@@ -17,10 +17,10 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.site_pause import SitePause
 from skep.model.errors import NotFoundError
-from skep.model.installed import PausedSchedule
-from skep.model.schedules import ScheduleStart
+from skep.model.formats.timetable import timetable
+from skep.model.installation.installed import PausedSchedule
+from skep.model.runs.schedules import ScheduleStart
 from skep.model.stack import Overlap
-from skep.model.timetable import timetable
 from skep.planner.schedules import LATE_MAX_S, Rewind, ScheduleFacts, Step, decide, next_run_s
 from skep.ports import Clock
 from skep.system.logs import log

@@ -8,8 +8,8 @@ from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Sched
 from skep.controller.backups.policies import Policies
 from skep.controller.maintenance.holds import MaintenanceHolds
 from skep.controller.sets.transfers import StackTransfers
-from skep.model.sets import StackTransferKind, StackTransferRequest
-from skep.model.transfers import TransferState
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 from skep.planner.schedules import PassOver, Rewind, Start, Step
 from skep.planner.sets.due_times import hold_of, schedule_name, schedules_of, serves, turn_s

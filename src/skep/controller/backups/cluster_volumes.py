@@ -28,17 +28,17 @@ from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.controller.workloads.swarm.stops import needs_stop, unended
-from skep.model.engine import KILLED_CODE, ClusterKind, Container, EngineState, Node, Service
+from skep.model.docker.engine import KILLED_CODE, ClusterKind, Container, EngineState, Node, Service
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.plan import ActionKind
-from skep.model.restic import HELPER_LABEL
-from skep.model.runs import RUN_LABEL
-from skep.model.service_drain import is_settled
-from skep.model.service_stop import is_stopped
-from skep.model.service_update import has_completed
+from skep.model.restic.restic import HELPER_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import Dependency
-from skep.model.transfers import (
+from skep.model.swarm.service_drain import is_settled
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.swarm.service_update import has_completed
+from skep.model.volume_backups.transfers import (
     Dependant,
     StoredTransfer,
     StoredTransfers,
@@ -47,7 +47,7 @@ from skep.model.transfers import (
     TransferRequest,
     TransferStep,
 )
-from skep.model.volumes import local_volumes, volumes_on
+from skep.model.volumes.volumes import local_volumes, volumes_on
 from skep.planner.backups import dependency_order, plans
 from skep.planner.backups.observation import TransferObservation, VolumeUser, guarded_volumes, watched_nodes, will_start
 from skep.planner.backups.plans import EngineVolumes, TransferRoute

@@ -20,9 +20,9 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.backups import TransferProgress, TransferRecords
 from skep.controller.repository.events import EventLog
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
-from skep.model.restic import JobState
+from skep.model.restic.restic import JobState
 from skep.model.spec import Key, Kind
-from skep.model.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
+from skep.model.volume_backups.transfers import StoredJob, StoredTransfer, Transfer, TransferStep
 from skep.planner.backups import batches, orders, steps, swaps, transitions
 from skep.planner.backups.progress import Count, StepCounts, counted, sum_of
 from skep.planner.backups.records import with_progress

@@ -20,10 +20,10 @@ from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.lifecycle import Stop
-from skep.model.runs import Run
+from skep.model.runs.runs import Run
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Record
-from skep.model.volumes import is_local
+from skep.model.volumes.volumes import is_local
 from skep.planner.backups.records import Halt, halt_of, run_hold
 from skep.planner.backups.transitions import expired
 from skep.ports import Clock

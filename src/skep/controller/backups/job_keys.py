@@ -13,8 +13,8 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.runs.jobs import Jobs
 from skep.model.errors import ConflictError, NotReadyError, RejectedError, UnavailableError
-from skep.model.installed import SECRET_LABEL, RepositoryAccess
-from skep.model.restic import (
+from skep.model.installation.installed import SECRET_LABEL, RepositoryAccess
+from skep.model.restic.restic import (
     Action,
     AddKey,
     Cause,

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 from skep.controller.runs.jobs import JobDriver
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
-from skep.model.logs import LogLine
-from skep.model.restic import Cause, JobFailure, JobState, Order, Repository
-from skep.model.runs import JobPart, RunState, Verdict
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Cause, JobFailure, JobState, Order, Repository
+from skep.model.runs.runs import JobPart, RunState, Verdict
 from skep.planner.backups import restic_batches, restic_output
 from skep.planner.runs.progress import SUCCESS, exited
 

@@ -9,9 +9,9 @@ from typing import Generic, TypeVar
 from skep.controller.backups.sftp_logins import LoginsTakenError
 from skep.controller.loop.late_calls import LATE_S
 from skep.model.errors import RejectedError, UnavailableError
-from skep.model.restic import Cause, JobFailure, JobState
-from skep.model.sets import StoredStackTransfer
-from skep.model.transfers import StoredTransfer
+from skep.model.restic.restic import Cause, JobFailure, JobState
+from skep.model.stack_backups.stack_transfers import StoredStackTransfer
+from skep.model.volume_backups.transfers import StoredTransfer
 from skep.ports import Clock
 
 # A step is observed after a twentieth of its age, within these limits. No event reports the end of a task.

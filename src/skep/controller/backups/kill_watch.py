@@ -12,9 +12,9 @@ from functools import partial
 from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.volume_pins import LOOK_S
-from skep.model.engine import KILLED_CODE
+from skep.model.docker.engine import KILLED_CODE
 from skep.model.errors import SkepError
-from skep.model.transfers import StoredTransfer
+from skep.model.volume_backups.transfers import StoredTransfer
 from skep.planner.backups.kills import watches_for_kills
 from skep.planner.backups.observation import TransferObservation, watched_nodes
 from skep.ports import Engine

@@ -11,10 +11,10 @@ from functools import partial
 from skep.controller.backups.restic_jobs import DISK
 from skep.controller.runs.jobs import Jobs
 from skep.controller.volume_pins import Pins, change_marks
-from skep.model.copy_marks import Mark, marks_on
-from skep.model.engine import ClusterKind
-from skep.model.restic import VOLUME_LABEL
-from skep.model.transfers import StoredTransfer, TransferKind
+from skep.model.docker.engine import ClusterKind
+from skep.model.restic.restic import VOLUME_LABEL
+from skep.model.volume_backups.transfers import StoredTransfer, TransferKind
+from skep.model.volumes.copy_marks import Mark, marks_on
 from skep.planner.backups import marks
 from skep.planner.backups.records import mounted
 from skep.planner.render.service_spec import CONTROLLER_LABEL

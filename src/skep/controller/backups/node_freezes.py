@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from skep.controller.backups.node_logins import LASTING, PASSING, NodeLogins
 from skep.model.errors import RefusedError
-from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
-from skep.model.transfers import StoredTransfer, TransferItem
+from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem
 from skep.planner.backups import freezes
 from skep.ports import Freezer
 

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
 
 PASSING = (UnavailableError, NotReadyError)

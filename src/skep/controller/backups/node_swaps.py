@@ -6,9 +6,9 @@ from dataclasses import dataclass
 
 from skep.controller.backups.node_logins import LASTING, PASSING, NodeLogins
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import JobFailure, Space
-from skep.model.swaps import SwapAction, SwapReport, SwapState
-from skep.model.transfers import StoredTransfer
+from skep.model.restic.restic import JobFailure, Space
+from skep.model.volume_backups.swaps import SwapAction, SwapReport, SwapState
+from skep.model.volume_backups.transfers import StoredTransfer
 from skep.planner.backups import swaps
 from skep.ports import Swapper
 

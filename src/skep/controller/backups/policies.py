@@ -10,7 +10,7 @@ from skep.controller.repository.stack_workloads import wanted_workloads
 from skep.controller.volume_pins import Pins
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, StackPolicy, full_name
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
-from skep.model.volumes import backup_policies
+from skep.model.volumes.volumes import backup_policies
 from skep.planner.backups.members import CoveredStack, members_of, services_of
 from skep.planner.backups.upkeep import Covered
 from skep.store.documents import SpecDocument, spec_of

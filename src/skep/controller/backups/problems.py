@@ -14,12 +14,12 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.site_pause import SitePause
 from skep.model.backup_policy import CoveredVolume, full_name
 from skep.model.errors import RefusedError
-from skep.model.overview import ProblemView
-from skep.model.schedules import ScheduleStart
-from skep.model.sets import StackTransfer
+from skep.model.restic.upkeep import UpkeepRecord
+from skep.model.runs.schedules import ScheduleStart
+from skep.model.stack_backups.stack_transfers import StackTransfer
 from skep.model.suggest import SiteKind
-from skep.model.transfers import Transfer
-from skep.model.upkeep import UpkeepRecord
+from skep.model.views.overview import ProblemView
+from skep.model.volume_backups.transfers import Transfer
 from skep.planner.backups.expected_stops import stop_problems
 from skep.planner.backups.kills import kill_problems
 from skep.planner.backups.lost_nodes import ClusterBackups, part_backups

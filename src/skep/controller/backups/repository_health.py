@@ -12,8 +12,8 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.sets import StackTransferRecords
 from skep.model.errors import RefusedError
-from skep.model.restic import Cause, JobFailure, JobState, Order, Repository
-from skep.model.upkeep import UpkeepRecord
+from skep.model.restic.restic import Cause, JobFailure, JobState, Order, Repository
+from skep.model.restic.upkeep import UpkeepRecord
 from skep.planner.backups import repository_health
 from skep.planner.backups.upkeep import node_of
 from skep.planner.sets.records import without_dump

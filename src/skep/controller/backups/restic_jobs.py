@@ -17,10 +17,10 @@ from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import JobDriver, Jobs
 from skep.model.app_jobs import OWNER_LABEL
-from skep.model.engine import ClusterKind, EngineState
+from skep.model.docker.engine import ClusterKind, EngineState
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError, did_you_mean
-from skep.model.logs import LogLine
-from skep.model.restic import (
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import (
     HELPER_LABEL,
     TARGET_LABEL,
     VOLUME_LABEL,
@@ -47,7 +47,7 @@ from skep.model.restic import (
     Restore,
     Space,
 )
-from skep.model.runs import Job
+from skep.model.runs.runs import Job
 from skep.planner.backups.policy_checks import access_fault
 from skep.planner.backups.restic_requests import JobInputs, container_body, read_volume, service_body
 from skep.planner.render.service_spec import CONTROLLER_LABEL

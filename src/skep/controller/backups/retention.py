@@ -15,9 +15,9 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_builds import kept_builds
 from skep.controller.repository.stack_history import policy_of, spared_sets, stack_of
 from skep.model.backup_policy import CoveredVolume, Keep
-from skep.model.restic import Cause, Done, Forget, JobFailure, Listing, Order, Outcome
-from skep.model.sets import StackTransferRecord
+from skep.model.restic.restic import Cause, Done, Forget, JobFailure, Listing, Order, Outcome
 from skep.model.spec import Key, Kind
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.restic_output import undeleted
 from skep.planner.backups.retention import backups_among, forgotten_events, listed_ids, surplus_backups

@@ -21,10 +21,10 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.model.backup_policy import full_name
 from skep.model.errors import RefusedError
-from skep.model.restic import Confirm, JobState, Order, Repository, Seal
+from skep.model.restic.restic import Confirm, JobState, Order, Repository, Seal
+from skep.model.restic.upkeep import DeclaredKeep, UpkeepRecord
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.upkeep import DeclaredKeep, UpkeepRecord
-from skep.model.volumes import backup_policies
+from skep.model.volumes.volumes import backup_policies
 from skep.planner.backups import upkeep
 from skep.ports import Clock
 from skep.store.documents import spec_of

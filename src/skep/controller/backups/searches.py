@@ -13,9 +13,9 @@ from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
-from skep.model.engine import Node
-from skep.model.restic import JobFailure, Listing, ListSnapshots, Repository
-from skep.model.transfers import BackupSearch, StoredTransfers
+from skep.model.docker.engine import Node
+from skep.model.restic.restic import JobFailure, Listing, ListSnapshots, Repository
+from skep.model.volume_backups.transfers import BackupSearch, StoredTransfers
 from skep.planner.volumes.first_use import NewVolume, empty_start, known_search, needs_search, search_of
 from skep.ports import Clock
 from skep.system.logs import log

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from skep.model.errors import NotReadyError
-from skep.model.restic import Order, Repository
+from skep.model.restic.restic import Order, Repository
 from skep.planner.backups.restic_batches import SLOTS_MAX
 from skep.ports import Clock
 

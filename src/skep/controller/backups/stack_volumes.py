@@ -9,8 +9,8 @@ from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.plan_results import PlanResults
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.model.errors import RefusedError
-from skep.model.restic import JobFailure, Space
-from skep.model.transfers import (
+from skep.model.restic.restic import JobFailure, Space
+from skep.model.volume_backups.transfers import (
     Reservation,
     StackVolumesPlan,
     StackVolumesRequest,

@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 
 from skep.controller.unsaved.finds import Finds, Searching
 from skep.model.errors import RefusedError, StopDeletesDataError
-from skep.model.transfers import StoredTransfer, TransferKind, TransferStep
 from skep.model.unsaved import Fill, FillState
+from skep.model.volume_backups.transfers import StoredTransfer, TransferKind, TransferStep
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.transitions import StopCheck
 from skep.planner.unsaved import texts

@@ -10,12 +10,12 @@ from skep.controller.backups.cluster_volumes import ClusterVolumes
 from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.model import restic
 from skep.model.backup_policy import BackupPolicy
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.restic import Cause, JobFailure, Listing, SnapshotKind, Space
+from skep.model.restic import restic
+from skep.model.restic.restic import Cause, JobFailure, Listing, SnapshotKind, Space
 from skep.model.spec import Mount
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     SnapshotView,
     StoredTransfer,
     StoredTransfers,
@@ -28,7 +28,7 @@ from skep.model.transfers import (
     TransferStep,
     VolumeHistoryView,
 )
-from skep.model.volumes import is_local
+from skep.model.volumes.volumes import is_local
 from skep.planner.backups import database_files, old_copies, plans, safeguards, transitions
 from skep.planner.backups.choices import needs_choice
 from skep.planner.backups.expected_stops import stop_warnings

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from skep.controller.clusters.topology import Topology
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.volume_pins import Pins
-from skep.model.overview import ProblemView
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.views.overview import ProblemView
 from skep.planner.backups.host_folders import HostFolder, folder_problem, undecided_folders
 from skep.planner.backups.members import services_of
 from skep.planner.sets.usual_policy import Surroundings, waiting_problem, waiting_volumes

@@ -18,12 +18,12 @@ from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.stack_history import is_deploy_open
-from skep.model.restic import JobFailure, Order, Outcome, Repository
-from skep.model.saved_builds import BuildBackupRecord
-from skep.model.sets import StackTransfer, StackTransferRecord
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.restic.restic import JobFailure, Order, Outcome, Repository
+from skep.model.restic.upkeep import Chore, UpkeepRecord
 from skep.model.spec import Key, Kind
-from skep.model.transfers import Transfer, TransferRecord
-from skep.model.upkeep import Chore, UpkeepRecord
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferRecord
+from skep.model.volume_backups.transfers import Transfer, TransferRecord
 from skep.planner.backups import upkeep
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import REPOSITORY, upkeep_event

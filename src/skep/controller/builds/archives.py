@@ -15,15 +15,15 @@ from skep.controller.builds.copies import EngineOf
 from skep.controller.builds.streams import load_checked
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
-from skep.model import restic
 from skep.model.app_jobs import SCRATCH_PREFIX
-from skep.model.builds import readable
-from skep.model.engine import Node
+from skep.model.builds.builds import readable
+from skep.model.builds.saved_builds import SavedBuild, SavedRelease
+from skep.model.docker.engine import Node
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, SkepError, UnavailableError
+from skep.model.formats.sizes import size_text
 from skep.model.json import JsonObject
-from skep.model.restic import Cause, JobFailure, Listing, Order, Outcome
-from skep.model.saved_builds import SavedBuild, SavedRelease
-from skep.model.sizes import size_text
+from skep.model.restic import restic
+from skep.model.restic.restic import Cause, JobFailure, Listing, Order, Outcome
 from skep.piping import pipe
 from skep.planner.backups.saved_builds import layers_digest
 from skep.ports import Clock, Engine

@@ -20,16 +20,16 @@ from skep.controller.repository.sandboxes import sandbox_of
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.stack_builds import builds_of, kept_builds
 from skep.controller.repository.stack_history import is_deploy_open, policy_of
-from skep.model import stack_records
-from skep.model.builds import readable
-from skep.model.engine import Node
+from skep.model.builds import stack_records
+from skep.model.builds.builds import readable
+from skep.model.builds.saved_builds import BuildBackupRecord, SavedBuild
+from skep.model.docker.engine import Node
 from skep.model.errors import RefusedError, RejectedError, SkepError, StaleTermError
-from skep.model.nodes import address_of
-from skep.model.overview import ProblemView
-from skep.model.restic import Cause, Done, JobFailure, JobState, Listing
-from skep.model.saved_builds import BuildBackupRecord, SavedBuild
-from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfer
+from skep.model.restic.restic import Cause, Done, JobFailure, JobState, Listing
 from skep.model.spec import Key, Kind
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StoredStackTransfer
+from skep.model.swarm.nodes import address_of
+from skep.model.views.overview import ProblemView
 from skep.planner.backups import saved_builds, saved_releases
 from skep.planner.builds import Spread
 from skep.planner.explain.object_problems import listing as joined

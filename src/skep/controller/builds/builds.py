@@ -21,13 +21,13 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_builds import builds_in_history, builds_of
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.repository.stack_workloads import OwnedWorkloads
-from skep.model.build_views import BuildState, BuildsView, KnownBuild, KnownBuilds
-from skep.model.cleaning import Keep, NeededImage
-from skep.model.engine import ClusterKind
+from skep.model.builds.build_views import BuildState, BuildsView, KnownBuild, KnownBuilds
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.builds.stack_records import NamedRecord
+from skep.model.disks.cleaning import Keep, NeededImage
+from skep.model.docker.engine import ClusterKind
 from skep.model.errors import Fault, NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import GroupSpec, Key, Spec
-from skep.model.stack_records import NamedRecord
 from skep.planner import builds as decisions
 from skep.planner.builds import DAY_S, KEPT_DAYS, BuildOrigin, CopyFailure, Spread, build_view, builds_in
 from skep.planner.stacks.deploy import OPEN, Gated

@@ -15,12 +15,12 @@ from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
-from skep.model.build_views import BuildCopyView
-from skep.model.builds import is_build, readable
-from skep.model.engine import Node
+from skep.model.builds.build_views import BuildCopyView
+from skep.model.builds.builds import is_build, readable
+from skep.model.builds.layers import CopiedBuild, is_temporary
+from skep.model.docker.engine import Node
 from skep.model.errors import NoRoomError, RefusedError, SkepError, StaleTermError, UnavailableError
-from skep.model.layers import CopiedBuild, is_temporary
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 from skep.planner.builds import CopyFailure, Holding, Spread, after_failure
 from skep.ports import Clock, Engine
 from skep.system.logs import log

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.layers import CopiedBuild, CopiedBuilds
+from skep.model.builds.layers import CopiedBuild, CopiedBuilds
 from skep.planner.layers import pruned
 from skep.store.documents import COPIED_BUILDS_PATH
 

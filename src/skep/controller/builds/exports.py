@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import aclosing, contextmanager
 from itertools import count
 
+from skep.model.builds.layers import ARRIVING, Blob
 from skep.model.errors import UnavailableError
-from skep.model.layers import ARRIVING, Blob
 from skep.ports import Clock, Engine
 
 GATHER_S = 1.0

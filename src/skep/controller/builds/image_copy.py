@@ -13,11 +13,11 @@ from dataclasses import dataclass
 
 from skep.controller.builds.exports import SharedExports
 from skep.controller.builds.streams import load_checked
-from skep.model.builds import is_build
-from skep.model.engine import Image
+from skep.model.builds.builds import is_build
+from skep.model.builds.layers import Blob, CopiedBuilds, CopiedLayer
+from skep.model.docker.engine import Image
+from skep.model.docker.swarm_errors import is_out_of_space
 from skep.model.errors import NoRoomError, SkepError, StaleTermError, UnavailableError
-from skep.model.layers import Blob, CopiedBuilds, CopiedLayer
-from skep.model.swarm_errors import is_out_of_space
 from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.layers import best_base
 from skep.ports import Engine

@@ -12,11 +12,11 @@ from skep.controller.repository.revisions import must_not_run
 from skep.controller.repository.stack_builds import builds_of
 from skep.controller.repository.stack_history import current_deploy
 from skep.controller.workloads.swarm.status import has_restart_limit
-from skep.model.builds import readable
+from skep.model.builds.builds import readable
 from skep.model.errors import ConflictError, RefusedError
 from skep.model.json import number_at, object_at
-from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.views.overview import ProblemView
 from skep.planner import builds as decisions
 from skep.planner.builds import Spread
 from skep.planner.render.service_spec import image_of

@@ -5,8 +5,8 @@ from functools import partial
 
 from skep.controller.builds.archives import BuildArchives
 from skep.controller.builds.builds import Builds
-from skep.model.builds import readable
-from skep.model.engine import Node
+from skep.model.builds.builds import readable
+from skep.model.docker.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError
 from skep.planner.backups.saved_builds import snapshots_of
 from skep.planner.builds import BuildOrigin, Spread, after_failure

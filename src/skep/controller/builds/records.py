@@ -11,14 +11,14 @@ from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_builds import builds_of, kept_builds
 from skep.controller.repository.stack_history import stack_of
-from skep.model.build_record import BuildRecord, image_of, time_in
-from skep.model.builds import is_build
-from skep.model.delivery import DeliveryView
+from skep.model.builds.build_record import BuildRecord, image_of, time_in
+from skep.model.builds.builds import is_build
+from skep.model.builds.stack_records import NamedRecord, StackRecords, StackRecordsView, Supply, by_name, named
 from skep.model.errors import NotFoundError, NotReadyError
-from skep.model.service_roles import is_one_shot
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.stack_records import NamedRecord, StackRecords, StackRecordsView, Supply, by_name, named
+from skep.model.stacks.delivery import DeliveryView
+from skep.model.stacks.service_roles import is_one_shot
 from skep.planner.builds import builds_in
 from skep.planner.render import service_spec
 from skep.store.documents import BUILD_RECORDS_PATH, SpecDocument, readable

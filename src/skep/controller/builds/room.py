@@ -3,7 +3,7 @@
 from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Protocol
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 
 
 class Room(Protocol):

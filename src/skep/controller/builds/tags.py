@@ -7,7 +7,7 @@ node, so it never gets other code.
 
 from collections.abc import AsyncIterator, Callable, Collection
 
-from skep.model.builds import is_build
+from skep.model.builds.builds import is_build
 from skep.model.errors import NotFoundError
 from skep.ports import Engine
 

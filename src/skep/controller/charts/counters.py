@@ -6,9 +6,9 @@ from contextlib import suppress
 
 from skep.controller.charts.samples import Reading
 from skep.controller.status.overview.readers import NODES_MEASURED, ClusterReader, node_id
-from skep.model.charts import STEP_S
-from skep.model.engine import Container, Node, UseCounters
+from skep.model.docker.engine import Container, Node, UseCounters
 from skep.model.errors import SkepError
+from skep.model.views.charts import STEP_S
 from skep.ports import Clock, MeasuresContainers, can
 
 CONTAINERS_AT_ONCE = 4

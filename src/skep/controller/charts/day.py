@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
 from skep.controller.charts.samples import Sample
-from skep.model.charts import SAMPLES_MAX, STEP_S, Chart, ChartsView, Quantity
+from skep.model.views.charts import SAMPLES_MAX, STEP_S, Chart, ChartsView, Quantity
 
 SubjectKind = Literal["service", "node"]
 

@@ -7,8 +7,8 @@ from skep.controller.charts.day import Day, SeriesKey, SubjectKind
 from skep.controller.charts.samples import Reading, Sample, highest, requested, response_s, summed, uses
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.monitor import Monitor
-from skep.model.charts import STEP_S, ChartsView, Quantity
-from skep.model.urls import UrlView
+from skep.model.domains.urls import UrlView
+from skep.model.views.charts import STEP_S, ChartsView, Quantity
 from skep.planner.requests.traffic import Minute
 from skep.planner.urls.watch import Watch
 from skep.ports import Clock

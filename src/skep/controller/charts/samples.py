@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.charts import Quantity
-from skep.model.engine import UseCounters
+from skep.model.docker.engine import UseCounters
+from skep.model.views.charts import Quantity
 from skep.planner.requests.traffic import Minute
 from skep.planner.urls.targets import Result
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.wakeups import Wakeups
-from skep.model.engine import ClusterKind, EngineEvent
+from skep.model.docker.engine import ClusterKind, EngineEvent
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.planner.render.container_spec import OWNERS

@@ -12,11 +12,11 @@ from contextlib import suppress
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import TRUST_S, StaticClusters
 from skep.controller.loop.observations import Observations
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.errors import NotReadyError, RefusedError
 from skep.model.maintenance import Maintenance
-from skep.model.overview import ProblemView
 from skep.model.state import Record
+from skep.model.views.overview import ProblemView
 from skep.planner.explain.second_names import second_name_problem, second_names
 from skep.ports import Clock, Store
 from skep.store.documents import MAINTENANCE_PATH, decode, pin_path

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from skep.model.json import Json, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, PluginRef, Spec
-from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Entry, Health, Life, Member, Role
+from skep.model.swarm.spec_time import spec_ms_of, time_label
 from skep.model.text_cache import cache_recent
 from skep.ports import FlavorPlugin, InstancePlugin, UpdatesInPlace, can
 from skep.specs.go_json import go_string

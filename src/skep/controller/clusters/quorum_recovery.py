@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters, ask_info
-from skep.model.engine import EngineInfo
+from skep.model.docker.engine import EngineInfo
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager
 from skep.planner.explain.swarm_outage import ManagerFault, SwarmOutage, failure_of

@@ -16,7 +16,7 @@ from math import inf
 from skep.controller.clusters.static import StaticClusters, ask_info
 from skep.controller.clusters.topology import Place, unplaced
 from skep.controller.loop import cohorts
-from skep.model.engine import NO_SWARM_ID, ClusterKind, ClusterSnapshot, EngineInfo
+from skep.model.docker.engine import NO_SWARM_ID, ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.state import ClusterManager, ClusterState, Role
 from skep.planner.explain.swarm_outage import ManagerFailure, ManagerFault, SwarmOutage, failure_of

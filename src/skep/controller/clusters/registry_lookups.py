@@ -5,8 +5,8 @@ from collections import defaultdict
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
-from skep.model.images import registry_host
-from skep.model.lookups import LookupFailure, RegistryError
+from skep.model.docker.images import registry_host
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.ports import Engine
 
 

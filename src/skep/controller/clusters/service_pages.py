@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.controller.loop import cohorts
-from skep.model.engine import Node, Service, Task
+from skep.model.docker.engine import Node, Service, Task
 from skep.model.errors import SkepError, UnavailableError
 from skep.planner.render.service_spec import canary_name
 from skep.ports import Engine

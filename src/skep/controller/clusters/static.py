@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from skep.controller.clusters.container_locations import ContainerLocations
 from skep.controller.loop.turnstile import Turnstile
-from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.state import FEW_ENGINES
 from skep.planner.explain.swarm_outage import ManagerFailure, ManagerFault, failure_of

@@ -16,10 +16,10 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
-from skep.model.engine import NO_SWARM_ID
+from skep.model.docker.engine import NO_SWARM_ID
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
-from skep.model.views import Caller, ClusterView, ExportView, RecoveryView
+from skep.model.views.views import Caller, ClusterView, ExportView, RecoveryView
 from skep.ports import Engines
 
 

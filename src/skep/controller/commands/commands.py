@@ -24,7 +24,7 @@ from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError,
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
-from skep.model.views import PLAIN, ApplyOptions, Caller, ChangeView
+from skep.model.views.views import PLAIN, ApplyOptions, Caller, ChangeView
 from skep.planner.stacks.objects import makers_first
 from skep.planner.stacks.risks import refuse_blocks
 from skep.specs.parse import SourceFile, require_one

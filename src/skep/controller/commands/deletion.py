@@ -10,8 +10,8 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
-from skep.model.risks import Road
 from skep.model.spec import Key, Kind
+from skep.model.stacks.risks import Road
 from skep.model.state import Role
 from skep.planner.sandboxes.guards import removal_risks
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks

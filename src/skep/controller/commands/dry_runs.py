@@ -18,7 +18,7 @@ from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
 from skep.model.remarks import as_notes
 from skep.model.spec import Key
-from skep.model.views import PLAIN, ApplyOptions, DryRun, PlanView
+from skep.model.views.views import PLAIN, ApplyOptions, DryRun, PlanView
 from skep.planner.explain.messages import TRIED_AGAIN, explain_field
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, spec_of

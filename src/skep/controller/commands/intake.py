@@ -14,7 +14,7 @@ from skep.model.errors import Fault, InvalidError
 from skep.model.remarks import Remark
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.unsaved import Settlement
-from skep.model.views import ApplyOptions
+from skep.model.views.views import ApplyOptions
 from skep.specs.canonical import hidden_faults
 from skep.specs.parse import ParsedSpec, SourceFile, read
 

@@ -21,16 +21,16 @@ from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.stack_services import is_taken_over
-from skep.model.builds import is_build
+from skep.model.builds.builds import is_build
+from skep.model.docker.images import is_id, unaliased
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError, did_you_mean
-from skep.model.images import is_id, unaliased
 from skep.model.lifecycle import Stop, Verb
 from skep.model.remarks import Remark, as_notes
-from skep.model.risks import Road
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackService
+from skep.model.stacks.risks import Road
 from skep.model.state import Life, Record
-from skep.model.views import Caller, ChangeView, EffectView, KeyView, PlanView
+from skep.model.views.views import Caller, ChangeView, EffectView, KeyView, PlanView
 from skep.planner.explain.messages import pace, pace_on_engines
 from skep.planner.holds.notes import ReleaseBlackout, find_blackout, outage_note, wait_note
 from skep.planner.members import is_current

@@ -17,7 +17,7 @@ from skep.model.errors import ConflictError, RefusedError
 from skep.model.phrases import SPEC_ACCEPTED
 from skep.model.remarks import as_notes
 from skep.model.spec import Key, Spec
-from skep.model.views import Caller, ChangeView, FieldView
+from skep.model.views.views import Caller, ChangeView, FieldView
 from skep.planner.explain.messages import explain_field
 from skep.ports import Clock
 from skep.specs.canonical import to_json

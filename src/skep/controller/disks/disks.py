@@ -16,13 +16,13 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.revisions import attribution
-from skep.model.cleaning import CleaningView, ImageView, NodeCleaningView
-from skep.model.disks import DiskUse, NodeDisks
-from skep.model.doctor import NoReport
+from skep.model.disks.cleaning import CleaningView, ImageView, NodeCleaningView
+from skep.model.disks.disks import DiskUse, NodeDisks
+from skep.model.disks.memory_kills import ClusterKills
+from skep.model.doctor.doctor import NoReport
 from skep.model.errors import SkepError, StaleTermError, UnavailableError
-from skep.model.memory_kills import ClusterKills
-from skep.model.overview import DiskSummary, ProblemView
-from skep.model.views import Caller
+from skep.model.views.overview import DiskSummary, ProblemView
+from skep.model.views.views import Caller
 from skep.planner.disks import levels, memory_kills, room
 from skep.planner.disks.images import node_view
 from skep.planner.disks.levels import Cleaned, DiskState, Reading

@@ -12,12 +12,12 @@ from skep.controller.disks.sweeps import Site
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.runs.jobs import JobDriver
-from skep.model.disks import DiskUse
-from skep.model.doctor import NoReport, Obstacle
+from skep.model.disks.disks import DiskUse
+from skep.model.docker.swarm_errors import is_out_of_space
+from skep.model.doctor.doctor import NoReport, Obstacle
 from skep.model.errors import NoImageError, SkepError, StaleTermError
 from skep.model.json import JsonObject
-from skep.model.runs import Job
-from skep.model.swarm_errors import is_out_of_space
+from skep.model.runs.runs import Job
 from skep.planner.disks.levels import Reading
 from skep.planner.doctor import output
 from skep.planner.doctor.requests import DISK_MOUNT, DISK_SCRIPT

@@ -9,10 +9,10 @@ from dataclasses import replace
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import policy_of, rollback_target
-from skep.model.builds import is_build
-from skep.model.cleaning import Keep, NeededImage
+from skep.model.builds.builds import is_build
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.disks.cleaning import Keep, NeededImage
 from skep.model.errors import RefusedError
-from skep.model.saved_builds import BuildBackupRecord
 from skep.model.spec import GroupSpec, Kind, StackSpec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.planner.disks.images import images_in

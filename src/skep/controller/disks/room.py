@@ -8,10 +8,10 @@ from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from skep.controller.builds.archives import SPACE_FACTOR
 from skep.controller.disks.disks import Disks
 from skep.controller.disks.sweeps import ImageSweeper, Site
-from skep.model.builds import is_build
-from skep.model.cleaning import ImageView, Keep, NodeCleaningView
-from skep.model.disks import DiskUse
-from skep.model.engine import Node
+from skep.model.builds.builds import is_build
+from skep.model.disks.cleaning import ImageView, Keep, NodeCleaningView
+from skep.model.disks.disks import DiskUse
+from skep.model.docker.engine import Node
 from skep.model.errors import NoRoomError, NotFoundError
 from skep.planner.disks import room
 from skep.planner.disks.builds import ended_tasks

@@ -17,11 +17,11 @@ from skep.controller.disks.needs import StoredNeeds
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.status.replica_views import names_of
-from skep.model.builds import is_build
-from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage
-from skep.model.engine import ClusterKind, Node
+from skep.model.builds.builds import is_build
+from skep.model.disks.cleaning import HeldImage, ImageView, Keep, NeededImage
+from skep.model.docker.engine import ClusterKind, Node
+from skep.model.docker.lookups import RegistryError
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
-from skep.model.lookups import RegistryError
 from skep.planner.disks import images
 from skep.planner.disks.builds import awaited, backup_needs, ended_tasks
 from skep.ports import Engine

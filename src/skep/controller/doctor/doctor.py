@@ -12,11 +12,11 @@ from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.node_facts.session import ProbeSession, gather_findings
 from skep.controller.unsaved.finds import Finds
 from skep.controller.volume_pins import Pins
-from skep.model.doctor import Check, Checkup, Finding
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.gaps import Gap, GapKind
 from skep.model.spec import WorkloadSpec
+from skep.model.stack_backups.gaps import Gap, GapKind
 from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.domain_checks import domain_findings

@@ -7,11 +7,11 @@ from skep.controller.doctor.join_tests import JoinTests
 from skep.controller.groups.hosts.group import HostParts
 from skep.controller.loop.alarm import Alarm
 from skep.controller.runs.jobs import Jobs
-from skep.model.encryption import EncryptionView, is_encrypted
-from skep.model.installed import Installed
-from skep.model.nodes import address_of
-from skep.model.overview import ProblemView
-from skep.model.stack_objects import ClusterObject
+from skep.model.doctor.encryption import EncryptionView, is_encrypted
+from skep.model.installation.installed import Installed
+from skep.model.stacks.stack_objects import ClusterObject
+from skep.model.swarm.nodes import address_of
+from skep.model.views.overview import ProblemView
 from skep.planner.doctor.public_traffic import forbids_plain, mesh_request, plain_networks, plain_problem, used_networks
 from skep.planner.doctor.subnets import Usage, is_ingress, live_usage, overlays
 

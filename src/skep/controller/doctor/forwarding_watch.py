@@ -12,11 +12,11 @@ from skep.controller.doctor.records import CheckupRecords
 from skep.controller.groups.hosts.group import HostParts
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
-from skep.model.doctor import Check, CheckResult, CheckupRecord, Finding
+from skep.model.doctor.doctor import Check, CheckResult, CheckupRecord, Finding
 from skep.model.errors import SkepError
-from skep.model.hosts import HostRecord
-from skep.model.nodes import is_maintained
-from skep.model.overview import ProblemView
+from skep.model.hosts.hosts import HostRecord
+from skep.model.swarm.nodes import is_maintained
+from skep.model.views.overview import ProblemView
 from skep.planner.doctor.network_checks import judge_forwarding
 from skep.planner.doctor.problems import watched_problem
 from skep.ports import HostControl

@@ -13,10 +13,10 @@ from skep.controller.groups.hosts.group import HostParts
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.node_facts.facts import NodeFacts
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.hosts import HostRecord
-from skep.model.overview import ProblemView
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.hosts.hosts import HostRecord
 from skep.model.spec import Key, Kind
+from skep.model.views.overview import ProblemView
 from skep.planner.doctor.output import absence
 from skep.planner.doctor.problems import join_problem
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Mapping, Sequence
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.doctor import CheckupRecord
-from skep.model.overview import ProblemView
+from skep.model.doctor.doctor import CheckupRecord
+from skep.model.views.overview import ProblemView
 from skep.planner.doctor.problems import problems
 from skep.store.documents import CHECKUPS_PATH
 

@@ -13,9 +13,9 @@ from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
+from skep.model.domains.held_requests import closed_carrier
 from skep.model.errors import NotFoundError
-from skep.model.holds import closed_carrier
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind
 from skep.planner.stacks.closed_routes import closed_spec

@@ -17,11 +17,11 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.repository.specs import SpecCatalog
-from skep.model.domain_history import Annotation, DomainHistory, DomainHistoryView, HistoryCheckpoint
-from skep.model.holds import HoldEnd
-from skep.model.requests import RequestsView
+from skep.model.domains.domain_history import Annotation, DomainHistory, DomainHistoryView, HistoryCheckpoint
+from skep.model.domains.held_requests import HoldEnd
+from skep.model.domains.requests import RequestsView
+from skep.model.domains.urls import UrlView
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.urls import UrlView
 from skep.planner.render.stack_service import origin_of
 from skep.planner.urls.annotations import of_backups, of_releases
 from skep.planner.urls.disruptions import may_need

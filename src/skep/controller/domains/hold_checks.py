@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.domains.connections import Connections
 from skep.controller.domains.proxies import Proxies
-from skep.model.domains import router_mark
+from skep.model.domains.domains import router_mark
+from skep.model.domains.urls import RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.model.stack import ServiceOptions
-from skep.model.urls import RoutedResponse, UrlCheck, UrlFault, UrlReply
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.targets import Target
 from skep.ports import Clock, UrlProbes

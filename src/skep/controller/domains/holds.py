@@ -17,13 +17,13 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.stacks.failed_releases import release_of
-from skep.model.engine import Service, Task
+from skep.model.docker.engine import Service, Task
+from skep.model.domains.held_requests import BLACKOUT_MAX_S, HOLD_LABEL, HoldEnd, hold_name, is_hold
 from skep.model.errors import NotFoundError, SkepError, StaleTermError
-from skep.model.holds import BLACKOUT_MAX_S, HOLD_LABEL, HoldEnd, hold_name, is_hold
 from skep.model.json import JsonObject
-from skep.model.service_drain import is_updating
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import ServiceOptions
+from skep.model.swarm.service_drain import is_updating
 from skep.planner.explain.object_problems import listing
 from skep.planner.holds.obstacles import (
     changes_routing,

@@ -8,9 +8,9 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 
 from skep.controller.clusters.registry import ClusterRegistry
+from skep.model.domains.held_requests import is_carrier
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.holds import is_carrier
-from skep.model.logs import LogOptions
+from skep.model.logs.logs import LogOptions
 from skep.planner.urls.certificates import FailedOrder, failed_order
 from skep.planner.urls.proxies import Proxy, has_domain, is_proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData

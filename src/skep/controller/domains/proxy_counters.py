@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.operations.node_engines import NodeEngines, task_replica
 from skep.controller.operations.outputs import output_of
-from skep.model.engine import Task
+from skep.model.docker.engine import Task
 from skep.model.errors import SkepError, StaleTermError
 from skep.planner.requests.counters import (
     COUNTERS_COMMAND,

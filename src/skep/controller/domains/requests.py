@@ -15,13 +15,13 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.overview.monitor import Monitor
-from skep.model.domains import domain_at, router_mark
-from skep.model.holds import HoldEnd
-from skep.model.proxy_settings import FALLBACK_ROUTER
-from skep.model.requests import RequestFailure, RequestsView, RequestTotals
-from skep.model.routers import routers_of
+from skep.model.domains.domains import domain_at, router_mark
+from skep.model.domains.held_requests import HoldEnd
+from skep.model.domains.proxy_settings import FALLBACK_ROUTER
+from skep.model.domains.requests import RequestFailure, RequestsView, RequestTotals
+from skep.model.domains.routers import routers_of
+from skep.model.domains.urls import RoutedResponse, UrlState, UrlView
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.urls import RoutedResponse, UrlState, UrlView
 from skep.planner.render.stack_service import origin_of
 from skep.planner.requests.counters import NO_REQUESTS, Counts, of_domain, through
 from skep.planner.requests.reports import release_before, request_problem, requests_view

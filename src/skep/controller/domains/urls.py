@@ -21,10 +21,19 @@ from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.controller.status.views import has_ready_replica, has_stopping_replica
-from skep.model.holds import HoldEnd
+from skep.model.domains.held_requests import HoldEnd
+from skep.model.domains.urls import (
+    DomainView,
+    RoutedResponse,
+    UrlCheck,
+    UrlFault,
+    UrlRecord,
+    UrlReply,
+    UrlState,
+    UrlView,
+)
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.urls import DomainView, RoutedResponse, UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState, UrlView
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.render.stack_service import origin_of
 from skep.planner.urls.connections import containers_name, may_be_middlewares, without_listener
 from skep.planner.urls.disruptions import Disruptions, disruptions, may_need, outage_of

@@ -26,7 +26,7 @@ from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
 from skep.controller.sets.gaps import GapFinder
-from skep.model.upkeep import UpkeepRecord
+from skep.model.restic.upkeep import UpkeepRecord
 from skep.store.documents import UPKEEP_PATH
 
 

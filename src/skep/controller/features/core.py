@@ -63,7 +63,7 @@ from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_services import ClientLogins
-from skep.model.kept_logs import LogNodes
+from skep.model.logs.kept_logs import LogNodes
 from skep.model.spec import Key, Kind
 
 

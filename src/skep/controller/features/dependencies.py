@@ -13,15 +13,15 @@ from skep.controller.operations.logs.kept import KeptLogs
 from skep.controller.workloads.containers.inventory import CLASSIC_AGE_S
 from skep.controller.workloads.swarm.backend import MarkOfLogin, no_logins
 from skep.model.alerts import Message, Receiver, ReceiverAnswer
+from skep.model.docker.images import ImageName
+from skep.model.domains.urls import UrlCheck, UrlFault, UrlReply
 from skep.model.errors import NotFoundError
-from skep.model.images import ImageName
-from skep.model.installed import Installed, ServerReply
+from skep.model.installation.installed import Installed, ServerReply
 from skep.model.leadership import Host
-from skep.model.restic import HELPER_IMAGE, Repository
-from skep.model.source import SourceOptions
+from skep.model.restic.restic import HELPER_IMAGE, Repository
+from skep.model.source.source import SourceOptions
 from skep.model.state import Limits
-from skep.model.urls import UrlCheck, UrlFault, UrlReply
-from skep.model.views import Info
+from skep.model.views.views import Info
 from skep.planner.draft import BURST_MAX
 from skep.ports import (
     Clock,

@@ -12,8 +12,8 @@ from skep.controller.installation.repositories import RepositoryDeliveries
 from skep.controller.installation.servers import SERVERS, InstalledServers
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.documents import Documents
-from skep.model.installed import ExpectedServers, Installed
-from skep.model.rebuild import Rebuild
+from skep.model.installation.installed import ExpectedServers, Installed
+from skep.model.installation.rebuild import Rebuild
 from skep.store.documents import REBUILDS_PATH, SOURCES_PATH
 
 

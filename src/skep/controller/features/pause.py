@@ -3,7 +3,7 @@
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.model.alerts import ReceiverKind
-from skep.model.installed import PauseView
+from skep.model.installation.installed import PauseView
 from skep.planner.explain.server_problems import SERVER, pause_problem
 from skep.store.documents import REBUILDS_PATH
 

@@ -17,10 +17,10 @@ from skep.controller.source.records import SourceRecords
 from skep.controller.source.source import Source
 from skep.controller.source.volumes import SourceVolumes
 from skep.model.errors import RefusedError
-from skep.model.overview import ProblemView
-from skep.model.source import SourcePause
+from skep.model.source.source import SourcePause
 from skep.model.spec import Key, Kind
 from skep.model.suggest import SiteKind
+from skep.model.views.overview import ProblemView
 from skep.planner.source.reports import problems, traced_to_commit
 
 

@@ -20,7 +20,6 @@ from skep.controller.repository.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
-from skep.model.nodes import MachineNode, is_node_label
 from skep.model.spec import GroupSpec, Key, Spec
 from skep.model.state import (
     EVERYTHING,
@@ -37,6 +36,7 @@ from skep.model.state import (
     Record,
     Role,
 )
+from skep.model.swarm.nodes import MachineNode, is_node_label
 from skep.node_drain import NodeDrain
 from skep.planner.draft import BURST_MAX
 from skep.ports import (

@@ -17,14 +17,14 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import MoveAdviser
 from skep.controller.loop.backend import Backend, Resolved, UnavailableActuator
 from skep.controller.volume_pins import Pins, change_mark
-from skep.model.copy_marks import marks_on
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, SkepError, UnavailableError
-from skep.model.nodes import Availability, drain_of, summary_of
 from skep.model.plan import HostChange
-from skep.model.service_drain import OWN_LABELS
 from skep.model.state import HEALTH, Desired, Entry, Life, Member, Observed, Phase, Record, Role
-from skep.model.transfers import Reservation
-from skep.model.volumes import Pin, VolumeState, volumes_on
+from skep.model.swarm.nodes import Availability, drain_of, summary_of
+from skep.model.swarm.service_drain import OWN_LABELS
+from skep.model.volume_backups.transfers import Reservation
+from skep.model.volumes.copy_marks import marks_on
+from skep.model.volumes.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
 from skep.planner.backups.marks import needs_fallback, released
 from skep.planner.backups.old_copies import can_still_be_saved

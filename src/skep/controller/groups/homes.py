@@ -14,7 +14,7 @@ from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Role
-from skep.model.views import ChangeView, PlanView
+from skep.model.views.views import ChangeView, PlanView
 from skep.ports import Plugins, StaysOnHost, Store, can
 from skep.store.documents import HOMES_PATH, decode, encode, home_path, spec_of
 

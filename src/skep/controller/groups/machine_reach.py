@@ -14,9 +14,9 @@ from skep.controller.clusters.topology import Place
 from skep.controller.groups import machine_login
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import ADDRESS_TAG, LOGIN_TAG, InstanceDescription, InstanceSpec
-from skep.model.nodes import MachineNode
 from skep.model.spec import GroupSpec
 from skep.model.state import HEALTH, Health, Life, Member, Observed, Role
+from skep.model.swarm.nodes import MachineNode
 from skep.ports import (
     Clock,
     Engines,

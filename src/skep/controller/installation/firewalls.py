@@ -7,11 +7,11 @@ from skep.controller.groups.hosts.group import HostParts
 from skep.controller.installation.servers import InstalledServers
 from skep.controller.loop.alarm import Alarm
 from skep.controller.status.overview.monitor import Monitor
-from skep.model.doctor import CheckResult, Finding
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import CheckResult, Finding
 from skep.model.errors import SkepError
-from skep.model.hosts import HostRecord
-from skep.model.overview import ProblemView
+from skep.model.hosts.hosts import HostRecord
+from skep.model.views.overview import ProblemView
 from skep.planner.doctor.firewall_checks import (
     NOT_LOADED,
     FirewallVerdict,

@@ -20,13 +20,13 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, policy_of, stack_of
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.volume_pins import Pins
-from skep.model.backup_sets import BackupSet
 from skep.model.errors import RefusedError
-from skep.model.rebuild import Fill, Rebuild, RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
-from skep.model.restic import JobFailure
-from skep.model.sets import StackTransferKind
+from skep.model.installation.rebuild import Fill, Rebuild, RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import JobFailure
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.transfers import BackupSearch, TransferState
+from skep.model.stack_backups.stack_transfers import StackTransferKind
+from skep.model.volume_backups.transfers import BackupSearch, TransferState
 from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
 from skep.planner.installation import rebuild_stacks, rebuild_text

@@ -16,12 +16,12 @@ from skep.controller.repository.stack_history import current_deploy, is_deploy_o
 from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads
 from skep.controller.sets.transfers import StackTransfers
 from skep.controller.volume_pins import Pins
+from skep.model.docker.images import same_image
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.images import same_image
-from skep.model.rebuild import Fill, Rebuild
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.installation.rebuild import Fill, Rebuild
 from skep.model.spec import Key, Kind
-from skep.model.transfers import Transfer, TransferKind, TransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from skep.planner.installation.rebuild import awaited_volumes
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.deploy import Gated

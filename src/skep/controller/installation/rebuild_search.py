@@ -13,11 +13,11 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.image_digests import answer_of
 from skep.controller.stacks.images import CHECK_S
 from skep.controller.volume_pins import Pins
-from skep.model.backup_sets import BackupSet
-from skep.model.engine import Node, PinnedImage
+from skep.model.docker.engine import Node, PinnedImage
+from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.errors import RefusedError
-from skep.model.lookups import LookupFailure, RegistryError
-from skep.model.restic import Cause, JobFailure, Listing, ListSnapshots
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Cause, JobFailure, Listing, ListSnapshots
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.state import ServiceImage
 from skep.planner.backups.records import old_copies_by_node

@@ -18,8 +18,14 @@ from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.runs.jobs import Jobs
 from skep.model.errors import ConflictError, RefusedError, RejectedError
-from skep.model.installed import SECRET_LABEL, RepositoryAccess, RepositoryChange, RepositoryDelivery, RepositoryOffer
-from skep.model.restic import (
+from skep.model.installation.installed import (
+    SECRET_LABEL,
+    RepositoryAccess,
+    RepositoryChange,
+    RepositoryDelivery,
+    RepositoryOffer,
+)
+from skep.model.restic.restic import (
     ADDRESS_VARIABLES,
     PASSWORD_VARIABLES,
     Action,
@@ -31,7 +37,7 @@ from skep.model.restic import (
     Outcome,
     Repository,
 )
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.backups import job_keys
 from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
 from skep.planner.backups.problems import REPOSITORY

@@ -10,9 +10,9 @@ from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.defaults import NEW_DEFAULTS, SWITCH_COMMAND
-from skep.model.installed import ExpectedServers, Installed, ServerReply
+from skep.model.installation.installed import ExpectedServers, Installed, ServerReply
 from skep.model.maintenance import RoundState
-from skep.model.overview import Attention, NodeState, NodeSummary, ProblemView
+from skep.model.views.overview import Attention, NodeState, NodeSummary, ProblemView
 from skep.planner.doctor import firewall_checks
 from skep.planner.explain.installed_problems import is_installing, server_problem
 from skep.ports import Clock

@@ -9,7 +9,7 @@ from skep.controller.kinds.members import KindParts, MemberKind
 from skep.controller.loop.backend import Backend
 from skep.model.errors import RefusedError
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec
-from skep.model.views import ChangeView
+from skep.model.views.views import ChangeView
 from skep.store.documents import SpecDocument
 
 

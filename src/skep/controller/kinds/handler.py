@@ -9,13 +9,13 @@ from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler
 from skep.controller.repository.records import RecordRepository
-from skep.model.delivery import Delivery
 from skep.model.errors import Fault
 from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec
+from skep.model.stacks.delivery import Delivery
 from skep.model.state import Deploy, Record, Revision
 from skep.model.unsaved import Settlement
-from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.model.views.views import ApplyOptions, ChangeView, KeyView, PlanView
 from skep.planner.stacks.risks import Judgement
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument

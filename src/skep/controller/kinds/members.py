@@ -30,7 +30,7 @@ from skep.model.phrases import UNOBSERVED
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
-from skep.model.views import ApplyOptions, ChangeView, KeyView, PlanView
+from skep.model.views.views import ApplyOptions, ChangeView, KeyView, PlanView
 from skep.planner.backups.rollbacks import kept_policy_notes
 from skep.planner.stacks.risks import Judgement
 from skep.ports import Clock

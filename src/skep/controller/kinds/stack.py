@@ -28,12 +28,12 @@ from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
-from skep.model.delivery import Delivery
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
 from skep.model.remarks import as_notes
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.stacks.delivery import Delivery
 from skep.model.state import Deploy, Record, Revision
-from skep.model.views import (
+from skep.model.views.views import (
     ApplyOptions,
     ChangeView,
     KeyView,

@@ -8,11 +8,11 @@ from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, Update, Wr
 from skep.controller.kinds.members import KindParts, MemberCandidate, MemberKind
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model import suggest
+from skep.model.docker.lookups import resolve_fault
 from skep.model.errors import Fault, InvalidError, RefusedError
-from skep.model.lookups import resolve_fault
-from skep.model.risks import Road
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
-from skep.model.views import ApplyOptions, ChangeView
+from skep.model.stacks.risks import Road
+from skep.model.views.views import ApplyOptions, ChangeView
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec

@@ -14,7 +14,7 @@ from typing import Any, Self
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.tasks import start_task
 from skep.model.errors import NotReadyError, SkepError, StaleTermError, UnavailableError, leaf_errors, shortened
-from skep.model.overview import ProblemView
+from skep.model.views.overview import ProblemView
 from skep.planner.explain.server_problems import TaskFailure, task_problem
 from skep.ports import Clock
 from skep.system.logs import log

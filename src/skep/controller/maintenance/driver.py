@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.maintenance.observation import MaintenanceParts, error_text, observe, with_competing_work
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError, UnavailableError
 from skep.model.maintenance import Round, RoundState, RoundStep, StoredRound
-from skep.model.nodes import Drain
+from skep.model.swarm.nodes import Drain
 from skep.planner.maintenance import steps
 from skep.planner.maintenance.checks import is_paused
 from skep.planner.maintenance.steps import Act, Next, RoundFacts, Wait, WaitTimer

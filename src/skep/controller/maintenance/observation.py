@@ -18,15 +18,15 @@ from skep.controller.operations.nodes import LIST_S
 from skep.controller.repository.backups import TransferRecords
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.swarm.group_readiness import Readiness
-from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node
+from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node
+from skep.model.domains.held_requests import without_carriers
 from skep.model.errors import RefusedError, SkepError, StaleTermError, UnavailableError, shortened
-from skep.model.holds import without_carriers
 from skep.model.maintenance import PortReply, RoundStep, StoredRound
-from skep.model.nodes import address_of, serves
 from skep.model.plan import ActionKind
 from skep.model.sandboxes import SANDBOX_LABEL
-from skep.model.service_drain import is_updating
 from skep.model.spec import Kind
+from skep.model.swarm.nodes import address_of, serves
+from skep.model.swarm.service_drain import is_updating
 from skep.node_drain import NodeDrain
 from skep.planner.backups.reports import subject_of
 from skep.planner.explain.object_problems import listing

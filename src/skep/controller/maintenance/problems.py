@@ -8,7 +8,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.alarm import CLOCK_CHECK_S, Alarm
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.model.maintenance import Maintenance
-from skep.model.overview import ProblemView
+from skep.model.views.overview import ProblemView
 from skep.planner.maintenance import steps
 from skep.planner.maintenance.reports import excused, problems_of
 from skep.ports import Clock

@@ -11,9 +11,9 @@ from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.operations.nodes import Nodes
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError
-from skep.model.hosts import EngineVersions
+from skep.model.hosts.hosts import EngineVersions
 from skep.model.maintenance import (
     Due,
     Maintenance,
@@ -24,8 +24,8 @@ from skep.model.maintenance import (
     RoundStep,
     StoredRound,
 )
-from skep.model.nodes import GROUP_LABEL, serves
-from skep.model.views import Caller
+from skep.model.swarm.nodes import GROUP_LABEL, serves
+from skep.model.views.views import Caller
 from skep.planner.maintenance import plans, steps
 from skep.planner.maintenance.plans import HostSurvey, RoundSurvey
 from skep.planner.maintenance.reports import reason_of, with_due, with_round

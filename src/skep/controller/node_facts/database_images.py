@@ -13,13 +13,13 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.image_digests import pinned
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.database_images import names_version, official_twin
-from skep.model.engine import Node
+from skep.model.databases.database_images import names_version, official_twin
+from skep.model.docker.engine import Node
+from skep.model.docker.images import is_id, same_image, unaliased
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
-from skep.model.images import is_id, same_image, unaliased
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Record
-from skep.model.transfers import TransferItem
+from skep.model.volume_backups.transfers import TransferItem
 from skep.planner.backups.database_files import SavedFiles, database_of
 from skep.planner.backups.database_upgrades import (
     DatabaseImage,

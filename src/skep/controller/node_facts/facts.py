@@ -15,13 +15,13 @@ from skep.controller.node_facts.session import ProbeSession, absences
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.group_images import GroupImages
-from skep.model.disks import NodeDisks
-from skep.model.doctor import CheckResult, Finding, HostNetwork, NoReport
-from skep.model.engine import Node
+from skep.model.disks.disks import NodeDisks
+from skep.model.docker.engine import Node
+from skep.model.docker.images import EXAMPLE_IMAGE, alias
+from skep.model.doctor.doctor import CheckResult, Finding, HostNetwork, NoReport
 from skep.model.errors import NotReadyError
-from skep.model.images import EXAMPLE_IMAGE, alias
 from skep.model.json import JsonObject
-from skep.model.restic import HELPER_IMAGE
+from skep.model.restic.restic import HELPER_IMAGE
 from skep.planner.doctor import output, requests
 from skep.planner.doctor.network_checks import forwarding_finding
 from skep.planner.doctor.requests import Target

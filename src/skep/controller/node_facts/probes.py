@@ -14,7 +14,7 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.runs.jobs import JobDriver, Jobs
-from skep.model.doctor import PROBE_LABEL
+from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.errors import ConflictError
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.progress import is_stopping

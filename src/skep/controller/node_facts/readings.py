@@ -7,12 +7,12 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from skep.controller.runs.jobs import Jobs
-from skep.model.doctor import NodeReport, NoReport, Obstacle
-from skep.model.durations import duration_text
+from skep.model.doctor.doctor import NodeReport, NoReport, Obstacle
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError
+from skep.model.formats.durations import duration_text
 from skep.model.json import JsonObject
-from skep.model.logs import LogLine
-from skep.model.runs import Job, JobPart
+from skep.model.logs.logs import LogLine
+from skep.model.runs.runs import Job, JobPart
 from skep.planner.doctor import output
 from skep.planner.doctor.output import ClockBounds
 from skep.planner.doctor.overlay import Links, Reach, links, peers_of

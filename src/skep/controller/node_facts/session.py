@@ -8,8 +8,8 @@ from typing import TypeVar
 from skep.controller.node_facts.probes import Probes
 from skep.controller.node_facts.readings import Parser, ProbeJob
 from skep.controller.runs.jobs import Jobs
-from skep.model.doctor import Finding, NodeReport, NoReport, Obstacle
-from skep.model.engine import Node, Service, is_global
+from skep.model.docker.engine import Node, Service, is_global
+from skep.model.doctor.doctor import Finding, NodeReport, NoReport, Obstacle
 from skep.model.errors import RejectedError
 from skep.model.json import JsonObject
 from skep.planner.doctor import requests, subnets

@@ -23,12 +23,12 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.revisions import attribution
 from skep.controller.volume_pins import Pins
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError
-from skep.model.nodes import DataDrain, Drain, DrainMove, drain_of
-from skep.model.overview import ProblemView
 from skep.model.spec import Key
-from skep.model.transfers import Transfer, TransferKind, TransferRequest, TransferState
+from skep.model.swarm.nodes import DataDrain, Drain, DrainMove, drain_of
+from skep.model.views.overview import ProblemView
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from skep.node_drain import POLL_S
 from skep.planner.backups.reports import subject_of
 from skep.planner.backups.targets import after_move, movable, targets

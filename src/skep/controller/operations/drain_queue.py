@@ -1,6 +1,6 @@
 """Carries out the drains that users request, one node of a Swarm at a time.
 
-The queue is in the Swarm: a requested node is paused and has a label (`model/nodes.py`). The store only marks the
+The queue is in the Swarm: a requested node is paused and has a label (`model/swarm/nodes.py`). The store only marks the
 clusters with unfinished drains, so that a restarted server resumes them before any group starts a drain of its own.
 """
 
@@ -22,9 +22,9 @@ from skep.controller.repository.events import EventLog
 from skep.controller.repository.revisions import attribution
 from skep.controller.unsaved.finds import Finds
 from skep.controller.volume_pins import Pins
-from skep.model.engine import ALIVE_STATES, Node
+from skep.model.docker.engine import ALIVE_STATES, Node
 from skep.model.errors import RefusedError
-from skep.model.nodes import (
+from skep.model.swarm.nodes import (
     DRAIN_LABEL,
     Availability,
     Drain,
@@ -35,9 +35,9 @@ from skep.model.nodes import (
     is_maintained,
     labels_with,
 )
-from skep.model.service_drain import excluded_nodes
-from skep.model.views import DrainEffectView
-from skep.model.volumes import volumes_on
+from skep.model.swarm.service_drain import excluded_nodes
+from skep.model.views.views import DrainEffectView
+from skep.model.volumes.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, pending_replicas, slots_to_move
 from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, losses, move_effects, transfer_effect

@@ -8,8 +8,8 @@ import random
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
 from skep.controller.repository.events import EventLog
 from skep.controller.status.replica_views import short_duration
+from skep.model.docker.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
-from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.phrases import EXEC_TITLE, exec_session, exec_started, title_of_started
 from skep.model.spec import Key
 from skep.ports import Attach, Clock, Process, RunsCommands, can

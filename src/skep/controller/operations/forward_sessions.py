@@ -10,12 +10,12 @@ from skep.controller.operations.node_engines import NodeEngines, Replica, Replic
 from skep.controller.repository.events import EventLog
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.status.replica_views import short_duration
-from skep.model.database_images import USUAL_PORTS, server_in
+from skep.model.databases.database_images import USUAL_PORTS, server_in
 from skep.model.errors import DisconnectedError, NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.forward import ForwardTarget
-from skep.model.nodes import address_of
 from skep.model.phrases import FORWARD_STARTED, FORWARD_TITLE
 from skep.model.spec import Key, WorkloadSpec
+from skep.model.swarm.forward import ForwardTarget
+from skep.model.swarm.nodes import address_of
 from skep.ports import Clock
 from skep.store.documents import spec_of
 

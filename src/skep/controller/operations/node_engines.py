@@ -19,11 +19,11 @@ from skep.controller.status.replica_views import names_of
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import error_of
-from skep.model.engine import WANTED_STATES, Node, Task
+from skep.model.docker.engine import WANTED_STATES, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.nodes import address_of
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Life, Member
+from skep.model.swarm.nodes import address_of
 from skep.ports import Engine, Engines, Plugins, Reachable, can
 from skep.specs.endpoints import SshTarget, node_endpoint, ssh_endpoint
 from skep.specs.hidden_values import NO_VALUES, HiddenValues

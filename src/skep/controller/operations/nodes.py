@@ -11,9 +11,11 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue, refuse_harm
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
-from skep.model.nodes import (
+from skep.model.plan import ActionKind
+from skep.model.spec import Key, Kind
+from skep.model.swarm.nodes import (
     Availability,
     DataDrain,
     Drain,
@@ -23,9 +25,7 @@ from skep.model.nodes import (
     drain_of,
     is_maintained,
 )
-from skep.model.plan import ActionKind
-from skep.model.spec import Key, Kind
-from skep.model.views import Caller, KeyView, NodeChangeView, NodeListView, NodeView
+from skep.model.views.views import Caller, KeyView, NodeChangeView, NodeListView, NodeView
 from skep.ports import Clock
 
 LIST_S = 10.0

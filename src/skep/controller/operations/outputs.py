@@ -3,8 +3,8 @@
 import asyncio
 
 from skep.controller.operations.node_engines import NodeEngines, Replica, Replicas
+from skep.model.docker.exec import STDOUT, ExecRequest
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.exec import STDOUT, ExecRequest
 from skep.model.spec import Key
 from skep.ports import RunsCommands, can
 from skep.system.logs import log

@@ -20,8 +20,7 @@ from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.sets.gaps import GapFinder
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.app_jobs import OWNER_LABEL
-from skep.model.copy_marks import CopyState, marked
-from skep.model.engine import Container, Node
+from skep.model.docker.engine import Container, Node
 from skep.model.errors import (
     NotFoundError,
     RefusedError,
@@ -29,12 +28,13 @@ from skep.model.errors import (
     UnavailableError,
     did_you_mean,
 )
-from skep.model.gaps import Gap
 from skep.model.spec import Key, Kind, Mount, WorkloadSpec
-from skep.model.transfers import BackupSearch, OldCopy, StoredTransfers
+from skep.model.stack_backups.gaps import Gap
 from skep.model.unsaved import KEPT_PREFIX
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
-from skep.model.volumes import (
+from skep.model.views.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
+from skep.model.volume_backups.transfers import BackupSearch, OldCopy, StoredTransfers
+from skep.model.volumes.copy_marks import CopyState, marked
+from skep.model.volumes.volumes import (
     VolumeSite,
     VolumeState,
     backup_policies,

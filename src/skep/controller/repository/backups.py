@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.backup_policy import full_name
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     Reservation,
     StoredTransfer,
     StoredTransfers,

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.stack_builds import named_in
-from skep.model.build_views import KnownBuilds
-from skep.model.builds import BUILD_PREFIX, commit_label
+from skep.model.builds.build_views import KnownBuilds
+from skep.model.builds.builds import BUILD_PREFIX, commit_label
 from skep.model.state import Revision
 from skep.store.documents import is_readable
 

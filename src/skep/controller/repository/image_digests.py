@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import TypeVar
 
 from skep.controller.repository.revisions import is_automatic
-from skep.model.builds import is_build
-from skep.model.engine import Image, PinnedImage
+from skep.model.builds.builds import is_build
+from skep.model.docker.engine import Image, PinnedImage
+from skep.model.docker.images import is_id, is_of_tag, registry_host, repository, same_image, unaliased
+from skep.model.docker.lookups import OLDER_COPY, LookupFailure, RegistryError, Unresolved
 from skep.model.errors import SkepError
-from skep.model.images import is_id, is_of_tag, registry_host, repository, same_image, unaliased
-from skep.model.lookups import OLDER_COPY, LookupFailure, RegistryError, Unresolved
 from skep.model.state import Record
 from skep.ports import Engine
 from skep.store.documents import SpecDocument

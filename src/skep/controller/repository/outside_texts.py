@@ -7,7 +7,7 @@ that task's own spec (`docker/decode.py`), which skep may never have stored.
 from dataclasses import replace
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
-from skep.model.engine import Task
+from skep.model.docker.engine import Task
 from skep.model.state import Desired, Member, Observed
 from skep.model.text_cache import cache_while_kept
 from skep.ports import Actuator, can

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from skep.controller.repository import stack_jobs
 from skep.controller.repository.stack_history import left_generations, service_differs, since_deletion, stack_of
-from skep.model import build_record
-from skep.model.builds import is_build
+from skep.model.builds import build_record
+from skep.model.builds.builds import is_build
 from skep.model.spec import StackSpec
 from skep.model.state import Deploy, Revision
 from skep.planner.render.service_spec import image_of

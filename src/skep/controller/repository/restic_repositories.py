@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.installed import RepositoryAccess
-from skep.model.restic import Repository
+from skep.model.installation.installed import RepositoryAccess
+from skep.model.restic.restic import Repository
 from skep.store.documents import REPOSITORY_ACCESS_PATH
 
 

@@ -16,7 +16,7 @@ from skep.controller.repository.outside_texts import hidden_in
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Condition, ConditionType, Deploy, Desired, Record, Revision
-from skep.model.views import FieldView
+from skep.model.views.views import FieldView
 from skep.planner.backups.rollbacks import with_newest_policies
 from skep.planner.explain.messages import explain_field
 from skep.specs.canonical import hidden_text, shown_text, stack_summary, to_json

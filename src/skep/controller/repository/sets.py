@@ -9,8 +9,14 @@ from dataclasses import replace
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
-from skep.model.sets import SavedDump, StackTransfer, StackTransferRecord, StoredStackTransfer, StoredStackTransfers
-from skep.model.transfers import Reservation
+from skep.model.stack_backups.stack_transfers import (
+    SavedDump,
+    StackTransfer,
+    StackTransferRecord,
+    StoredStackTransfer,
+    StoredStackTransfers,
+)
+from skep.model.volume_backups.transfers import Reservation
 from skep.planner.sets.records import reservation_of, with_change
 from skep.store.documents import STACK_TRANSFERS_PATH
 

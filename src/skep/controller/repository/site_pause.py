@@ -9,7 +9,7 @@ from dataclasses import replace
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
 from skep.model.errors import RefusedError
-from skep.model.installed import PauseRecord
+from skep.model.installation.installed import PauseRecord
 from skep.planner.schedules import CORRECTION_S
 from skep.ports import Clock, Store
 from skep.store.documents import PAUSES_PATH, decode

@@ -10,10 +10,10 @@ from skep.controller.off_loop import LARGE_BYTES, compute_off_loop
 from skep.controller.repository.outside_texts import hidden_in
 from skep.controller.repository.revisions import attribution, kept
 from skep.controller.repository.workload_index import WorkloadIndex, deleted_terms
-from skep.model.delivery import Delivery
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, did_you_mean
 from skep.model.lifecycle import Restarted, Stop
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.stacks.delivery import Delivery
 from skep.model.state import Deploy, Revision
 from skep.model.suggest import SiteKind
 from skep.model.text_cache import Results, keep

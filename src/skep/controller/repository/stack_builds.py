@@ -2,7 +2,7 @@
 
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import OwnedWorkloads
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.builds import BUILD_PREFIX
 from skep.planner.builds import builds_in
 from skep.store.documents import SpecDocument, readable, spec_of
 

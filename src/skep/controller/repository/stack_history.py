@@ -6,14 +6,14 @@ from itertools import takewhile
 
 from skep.controller.repository.revisions import image_change, is_automatic, revision_to
 from skep.model.backup_policy import StackPolicy
-from skep.model.builds import COMMIT_FIELD
+from skep.model.builds.builds import COMMIT_FIELD
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.json import JsonObject
 from skep.model.phrases import DEPLOYED_OUTSIDE
 from skep.model.spec import Kind, StackSpec
 from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision, ServiceImage
-from skep.model.views import ObjectPlanView, ServicePlanView, StackPlanView
+from skep.model.views.views import ObjectPlanView, ServicePlanView, StackPlanView
 from skep.planner.render.stack_service import OLDEST_API, differences
 from skep.planner.stacks.objects import data_of, with_deployed_names
 from skep.store.documents import SpecDocument, readable, spec_of

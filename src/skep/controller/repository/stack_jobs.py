@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 from skep.controller.repository.revisions import revision_at
 from skep.controller.repository.stack_history import current_deploy, stack_of
-from skep.model.service_roles import is_one_shot, may_complete
 from skep.model.stack import StackOrigin, StackService
+from skep.model.stacks.service_roles import is_one_shot, may_complete
 from skep.model.state import Record, Revision
 from skep.store.documents import SpecDocument, readable
 

@@ -10,7 +10,7 @@ from skep.controller.repository.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackOrigin
 from skep.model.text_cache import cache_while_kept
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.planner.stacks.objects import with_deployed_names
 from skep.specs.stack_service import workload_of

@@ -12,15 +12,15 @@ from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.containers.actuator import ContainerActuator, ContainerWorkload
 from skep.controller.workloads.swarm.actuator import ServiceActuator, service_named, without_drains
 from skep.controller.workloads.swarm.stack_services import ClientLogins
-from skep.model.engine import EXITED_STATES, WANTED_STATES, ClusterKind
+from skep.model.docker.engine import EXITED_STATES, WANTED_STATES, ClusterKind
+from skep.model.docker.images import unaliased
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
-from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark, as_notes
-from skep.model.runs import RUN_LABEL, Job, RunPlanView, StoredRun
-from skep.model.service_stop import without_stop
+from skep.model.runs.runs import RUN_LABEL, Job, RunPlanView, StoredRun
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.volumes import kept_volumes, local_volumes, pins_of, volumes_on
+from skep.model.swarm.service_stop import without_stop
+from skep.model.volumes.volumes import kept_volumes, local_volumes, pins_of, volumes_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL, image_of
 from skep.planner.runs.copies import container_job, kept_entrypoint, service_job
 from skep.planner.runs.history import sharing_refusal

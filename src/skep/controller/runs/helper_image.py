@@ -8,9 +8,9 @@ from contextlib import suppress
 
 from skep.controller.repository.documents import Documents
 from skep.controller.repository.leader_store import LeaderStore
+from skep.model.docker.images import alias, is_of_tag
+from skep.model.docker.lookups import RegistryError
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.images import alias, is_of_tag
-from skep.model.lookups import RegistryError
 from skep.ports import Engine
 from skep.store.documents import HELPER_IMAGES_PATH, HelperDigest
 from skep.system.logs import log

@@ -10,11 +10,11 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.containers.launch import connect_networks, with_data_files
 from skep.model import placeholders
-from skep.model.engine import Container, Service, Task
+from skep.model.docker.engine import Container, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
-from skep.model.logs import LogLine, LogOptions
-from skep.model.restic import Cause, JobFailure
-from skep.model.runs import RUN_LABEL, Job, JobPart, StoredRun
+from skep.model.logs.logs import LogLine, LogOptions
+from skep.model.restic.restic import Cause, JobFailure
+from skep.model.runs.runs import RUN_LABEL, Job, JobPart, StoredRun
 from skep.planner.render import container_spec
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.copies import is_sealed, restarted, sealed

@@ -23,9 +23,9 @@ from skep.model.errors import (
     RejectedError,
     shortened,
 )
-from skep.model.runs import Job, JobPart, Run, RunFailure, RunState, Stage, StoredRun, StoredRuns, Verdict
+from skep.model.runs.runs import Job, JobPart, Run, RunFailure, RunState, Stage, StoredRun, StoredRuns, Verdict
 from skep.model.spec import Key, Kind
-from skep.model.volumes import volumes_on
+from skep.model.volumes.volumes import volumes_on
 from skep.planner.runs import progress
 from skep.planner.runs.history import earlier_writers, surplus
 from skep.planner.runs.reports import end_event

@@ -13,7 +13,17 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import Runner
 from skep.model.errors import NotFoundError, RefusedError, SkepError
-from skep.model.runs import JobPart, Run, RunHistory, RunPlanView, RunRequest, RunState, StoredRun, StoredRuns, Verdict
+from skep.model.runs.runs import (
+    JobPart,
+    Run,
+    RunHistory,
+    RunPlanView,
+    RunRequest,
+    RunState,
+    StoredRun,
+    StoredRuns,
+    Verdict,
+)
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.runs import history
 from skep.planner.runs.reports import end_event, start_event

@@ -11,9 +11,9 @@ from skep.controller.sets.transfers import StackTransfers
 from skep.controller.volume_pins import Pins
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.sandboxes import SANDBOX_LABEL
-from skep.model.sets import StoredStackTransfers
-from skep.model.transfers import TransferState
-from skep.model.volume_views import VolumeRequest
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
+from skep.model.views.volume_views import VolumeRequest
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.reports import subject_of
 from skep.planner.sandboxes.guards import named_volumes
 from skep.store.documents import SpecDocument, readable

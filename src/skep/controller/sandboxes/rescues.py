@@ -12,15 +12,15 @@ from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.sandbox_checks import taken_volume_text, taken_volumes
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model import suggest
-from skep.model.backup_sets import BackupSet
 from skep.model.errors import Fault, InvalidError, RefusedError, SkepError
 from skep.model.remarks import Remark, as_notes
+from skep.model.restic.backup_sets import BackupSet
 from skep.model.sandboxes import SandboxKind
-from skep.model.sets import StackTransfer, StackTransferPlanView, StackTransferRequest
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.transfers import TransferState
-from skep.model.views import ApplyOptions, Caller
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferPlanView, StackTransferRequest
+from skep.model.views.views import ApplyOptions, Caller
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import repository_for
 from skep.planner.render.service_spec import image_of

@@ -14,8 +14,8 @@ from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.volume_pins import Pins
 from skep.model.errors import SkepError
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.volume_views import StackBackupAges
-from skep.model.volumes import Pin
+from skep.model.views.volume_views import StackBackupAges
+from skep.model.volumes.volumes import Pin
 from skep.planner.backups.members import members_of
 from skep.planner.sets.ages import backup_ages, saved_times_s, with_unsaved_data
 from skep.planner.sets.frequent_problems import last_miss

@@ -26,12 +26,12 @@ from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model.app_jobs import OWNER_LABEL, AppOrder, AppRole
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.logs import LogLine
-from skep.model.restic import Done, JobFailure, JobState, Space
-from skep.model.runs import Job, JobPart, Verdict
-from skep.model.service_stop import is_stopped
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Done, JobFailure, JobState, Space
+from skep.model.runs.runs import Job, JobPart, Verdict
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackOrigin, StackService
+from skep.model.swarm.service_stop import is_stopped
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import references, with_ids
 from skep.planner.runs.progress import SUCCESS, is_stopping

@@ -15,13 +15,13 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.sets.plans import StackTransferPlanner
 from skep.controller.sets.snapshot_reader import SnapshotReader
 from skep.controller.sets.sweeps import ScratchSweeper
-from skep.model.downloads import Download, DownloadRequest, Inventory
-from skep.model.durations import time_text
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
-from skep.model.restic import Idle, JobFailure, ListSets, Order
-from skep.model.sets import StackTransferKind, StackTransferRequest
+from skep.model.formats.durations import time_text
+from skep.model.restic.restic import Idle, JobFailure, ListSets, Order
 from skep.model.spec import Key, Kind
+from skep.model.stack_backups.downloads import Download, DownloadRequest, Inventory
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.plans import why_closed
 from skep.planner.backups.reports import ID_SHOWN

@@ -26,10 +26,10 @@ from skep.controller.sets.priorities import AFTER_S, JobPriorities
 from skep.controller.sets.scratch import ScratchCleaner
 from skep.model.app_jobs import AppOrder
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.restic import Cause, JobFailure, JobState, Order
-from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer, StoredStep
+from skep.model.restic.restic import Cause, JobFailure, JobState, Order
 from skep.model.spec import Key, Kind
-from skep.model.transfers import TransferState
+from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.transitions import STALL_S, Wait
 from skep.planner.sets import frequent, graphs, steps
 from skep.planner.sets.dumps_only import NothingToSaveError

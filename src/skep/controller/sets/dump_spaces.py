@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from skep.controller.backups.plan_results import PlanResults
 from skep.controller.backups.restic_jobs import ResticJobs
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.restic import JobFailure, Space
-from skep.model.transfers import TransferItem
+from skep.model.restic.restic import JobFailure, Space
+from skep.model.volume_backups.transfers import TransferItem
 from skep.ports import Clock, HostControl
 
 

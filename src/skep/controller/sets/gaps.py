@@ -10,14 +10,14 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.repository.released_builds import released_builds
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.model.build_views import KnownBuild
-from skep.model.gaps import Gap, GapKind
-from skep.model.restic import Repository
-from skep.model.saved_builds import BuildBackupRecord
+from skep.model.builds.build_views import KnownBuild
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.builds.stack_records import StackRecords
+from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.stack_records import StackRecords
-from skep.model.transfers import Transfer
-from skep.model.volumes import Pin
+from skep.model.stack_backups.gaps import Gap, GapKind
+from skep.model.volume_backups.transfers import Transfer
+from skep.model.volumes.volumes import Pin
 from skep.planner.render.service_spec import image_of
 from skep.planner.sets.gaps import ClusterContents, gaps, unsaved_builds, without_sandboxes
 from skep.planner.volumes.sites import SwarmData

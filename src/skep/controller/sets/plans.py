@@ -23,7 +23,6 @@ from skep.controller.sets.undone_jobs import UndoneJobs
 from skep.model import suggest
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
-from skep.model.backup_sets import BackupSet
 from skep.model.errors import (
     NotFoundError,
     RefusedError,
@@ -33,17 +32,18 @@ from skep.model.errors import (
     did_you_mean,
 )
 from skep.model.remarks import as_notes
-from skep.model.restic import Cause, JobFailure, Listing, ListSets, Space
-from skep.model.sets import (
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Cause, JobFailure, Listing, ListSets, Space
+from skep.model.spec import Key, Kind
+from skep.model.stack_backups.stack_transfers import (
     StackTransfer,
     StackTransferPlanView,
     StackTransferRecord,
     StackTransferRequest,
     StoredStackTransfer,
 )
-from skep.model.spec import Key, Kind
-from skep.model.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
-from skep.model.undone_jobs import RestoredBackup
+from skep.model.stack_backups.undone_jobs import RestoredBackup
+from skep.model.volume_backups.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.planner.backups import choices, database_files
 from skep.planner.backups.freezes import stop_refusal
 from skep.planner.backups.members import CoveredStack, Member

@@ -18,12 +18,12 @@ from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.workloads.swarm.actuator import service_named
 from skep.model.app_jobs import OWNER_LABEL, SCRATCH_PREFIX, AppRole
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
+from skep.model.docker.swarm_errors import is_missing_volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import list_at
-from skep.model.restic import HELPER_LABEL
-from skep.model.runs import Job
-from skep.model.swarm_errors import is_missing_volume
+from skep.model.restic.restic import HELPER_LABEL
+from skep.model.runs.runs import Job
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.runs.progress import SUCCESS, is_stopping
 from skep.planner.sets.app_requests import GRACE_S, chore_service, retired

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 
 import msgspec
 
-from skep.model.downloads import JOURNAL_SUFFIXES, Inventory
+from skep.model.docker.exec import STDOUT, ExecRequest, ExecResult
 from skep.model.errors import RefusedError, RejectedError, UnavailableError
-from skep.model.exec import STDOUT, ExecRequest, ExecResult
-from skep.model.logs import LogLine
-from skep.model.restic import Cause, Order, Repository
-from skep.model.runs import RunState, Verdict
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Cause, Order, Repository
+from skep.model.runs.runs import RunState, Verdict
+from skep.model.stack_backups.downloads import JOURNAL_SUFFIXES, Inventory
 from skep.planner.backups import restic_output
 from skep.planner.backups.restic_requests import SCRIPT
 from skep.ports import Process, RunsCommands

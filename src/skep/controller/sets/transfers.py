@@ -16,11 +16,12 @@ from skep.controller.repository.revisions import attribution
 from skep.controller.repository.stack_history import current_deploy, is_deploy_open, policy_of
 from skep.controller.sets.plans import Planned, StackTransferPlanner
 from skep.model import suggest
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError, StopNeededError, UnavailableError
-from skep.model.restic import Cause, JobFailure
-from skep.model.sets import (
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Cause, JobFailure
+from skep.model.spec import Key, Kind
+from skep.model.stack_backups.stack_transfers import (
     SetView,
     StackBackupsView,
     StackStep,
@@ -32,8 +33,7 @@ from skep.model.sets import (
     StoredStackTransfer,
     StoredStackTransfers,
 )
-from skep.model.spec import Key, Kind
-from skep.model.transfers import StoredTransfer, TransferState
+from skep.model.volume_backups.transfers import StoredTransfer, TransferState
 from skep.planner.backups import freezes
 from skep.planner.backups.plans import busy_refusal, new_id, repository_for
 from skep.planner.backups.policy_checks import policy_text

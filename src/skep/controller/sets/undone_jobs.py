@@ -18,11 +18,11 @@ from skep.controller.repository.stack_workloads import OwnedWorkloads
 from skep.controller.runs.records import RunRecords
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.model.images import unaliased
-from skep.model.service_roles import is_one_shot
-from skep.model.sets import StoredStackTransfers
+from skep.model.docker.images import unaliased
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.undone_jobs import JobMark, RestoredBackup
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
+from skep.model.stack_backups.undone_jobs import JobMark, RestoredBackup
+from skep.model.stacks.service_roles import is_one_shot
 from skep.planner.backups.stack_volumes import transfer_id
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sets import undone_jobs as rules

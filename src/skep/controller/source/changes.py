@@ -12,7 +12,6 @@ from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.unsaved.guard import UnsavedGuard
-from skep.model.commit import CommitStack
 from skep.model.errors import (
     ConflictError,
     Fault,
@@ -23,9 +22,10 @@ from skep.model.errors import (
     RejectedError,
     UnavailableError,
 )
-from skep.model.risks import FolderVolumes, Road, Sender
+from skep.model.source.commit import CommitStack
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import ApplyOptions, Caller, DryRun, PlanView
+from skep.model.stacks.risks import FolderVolumes, Road, Sender
+from skep.model.views.views import ApplyOptions, Caller, DryRun, PlanView
 from skep.planner.source.progress import Blocked, Obstacle
 from skep.planner.stacks.delivery import held_back
 from skep.specs.hidden_values import HiddenValues

@@ -16,12 +16,12 @@ from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
 from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.volumes import SourceVolumes
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError
 from skep.model.errors import Fault, NotFoundError, UnavailableError, shortened
-from skep.model.installed import ExpectedServers
-from skep.model.source import SourceOptions, SourcePause, SourceRecord, SyncState
-from skep.model.views import Caller
-from skep.model.volumes import VolumeSwap
+from skep.model.installation.installed import ExpectedServers
+from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError
+from skep.model.source.source import SourceOptions, SourcePause, SourceRecord, SyncState
+from skep.model.views.views import Caller
+from skep.model.volumes.volumes import VolumeSwap
 from skep.planner.explain.installed_problems import is_installing
 from skep.planner.source import commits, progress, swaps
 from skep.planner.source.progress import ABSENT, DETAIL_MAX, Blocked, StackStates, Syncs

@@ -9,11 +9,11 @@ from skep.controller.domains.urls import Urls
 from skep.controller.repository.stack_history import current_deploy, since_deletion
 from skep.controller.stacks.deliveries import Deliveries, contents_hash
 from skep.controller.status.status import Status
-from skep.model.delivery import DeliveryView
+from skep.model.domains.urls import UrlState, UrlView
 from skep.model.spec import Key, Kind
+from skep.model.stacks.delivery import DeliveryView
 from skep.model.state import ConditionType
-from skep.model.urls import UrlState, UrlView
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.explain.messages import STOPPED
 from skep.planner.source.progress import StackState, StackStates
 from skep.planner.stacks.deploy import ServiceState

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
 from skep.controller.source.driver import SourceParts
-from skep.model.commit import Commit, CommitStack
-from skep.model.durations import duration_text
+from skep.model.formats.durations import duration_text
 from skep.model.remarks import Remark, Severity, as_notes, as_warnings
-from skep.model.risks import FolderVolumes
-from skep.model.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
+from skep.model.source.commit import Commit, CommitStack
+from skep.model.source.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.model.spec import StackSpec
+from skep.model.stacks.risks import FolderVolumes
 from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
 from skep.planner.source.progress import DUE, Obstacle, followed
 from skep.planner.source.reports import hold_text

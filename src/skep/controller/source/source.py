@@ -8,8 +8,8 @@ from skep.controller.source.driver import SourceDriver, SourceParts
 from skep.controller.source.observation import version_of
 from skep.controller.source.plans import plan_sync
 from skep.model.errors import RefusedError
-from skep.model.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceState, SourceView
-from skep.model.views import Caller, KeyView
+from skep.model.source.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceState, SourceView
+from skep.model.views.views import Caller, KeyView
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.source.reports import state_of
 from skep.store.documents import SpecDocument

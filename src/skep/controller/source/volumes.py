@@ -18,10 +18,10 @@ from dataclasses import dataclass, replace
 
 from skep.controller.admission.data_risks import DataRisks
 from skep.controller.repository.stack_workloads import workloads_of
-from skep.model.commit import Commit
-from skep.model.risks import FolderVolumes
-from skep.model.source import SourceRecord
-from skep.model.volumes import VolumeSwap
+from skep.model.source.commit import Commit
+from skep.model.source.source import SourceRecord
+from skep.model.stacks.risks import FolderVolumes
+from skep.model.volumes.volumes import VolumeSwap
 from skep.planner.source.progress import StackStates
 from skep.planner.source.swaps import blocking_swap, followed_stacks
 from skep.planner.volumes.swaps import folder_volumes, left_uses

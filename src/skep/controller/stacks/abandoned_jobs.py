@@ -22,11 +22,11 @@ from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.rollbacks import with_kept_services, with_objects
 from skep.controller.stacks.survey import StackSurvey
 from skep.model import suggest
-from skep.model.builds import readable
+from skep.model.builds.builds import readable
 from skep.model.errors import Fault
 from skep.model.remarks import Remark
-from skep.model.risks import SentBuilds
 from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stacks.risks import SentBuilds
 from skep.store.documents import SpecDocument
 
 

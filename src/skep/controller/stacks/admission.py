@@ -14,16 +14,16 @@ from skep.controller.stacks.routing import domain_faults
 from skep.controller.stacks.sandbox_checks import sandbox_faults
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.domains import PROXY_NETWORK
-from skep.model.engine import ClusterKind, Service
+from skep.model.docker.engine import ClusterKind, Service
+from skep.model.docker.traefik_labels import guards_in
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.errors import Fault, did_you_mean
 from skep.model.folder import MARKER_FILE
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.stack_objects import ObjectRef
-from skep.model.traefik_labels import guards_in
+from skep.model.stacks.stack_objects import ObjectRef
 from skep.planner.backups.host_folders import folder_faults
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on

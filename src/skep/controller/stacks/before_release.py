@@ -18,9 +18,9 @@ from skep.controller.sets.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
 from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError, StopNeededError
-from skep.model.sets import StackTransfer, StackTransferRequest
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferRequest
 from skep.model.state import Deploy
-from skep.model.transfers import TransferState
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.stacks.before_release import (
     AFTER_FAILURE,
     backup_for,

@@ -4,11 +4,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from skep.controller.repository.stack_history import stack_of
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.spec import Pairs
 from skep.model.stack import StackContents
 from skep.model.state import Revision
-from skep.model.views import ObjectPlanView
+from skep.model.views.views import ObjectPlanView
 from skep.planner.volumes.settings import VolumeSettings, declared_volumes, volume_change
 from skep.ports import ObjectDriver, Secrets
 from skep.store.documents import readable

@@ -18,13 +18,13 @@ from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, has_newer_service, surviving
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
-from skep.model.service_drain import written_mounts
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.model.state import Record
+from skep.model.swarm.service_drain import written_mounts
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stacks.deploy import ClusterFacts

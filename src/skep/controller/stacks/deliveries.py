@@ -15,10 +15,10 @@ from skep.controller.repository.revisions import attribution
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads, workload_key
-from skep.model.delivery import Delivery, DeliveryView
 from skep.model.errors import ConflictError
 from skep.model.sandboxes import SandboxKind
 from skep.model.spec import Key, Kind
+from skep.model.stacks.delivery import Delivery, DeliveryView
 from skep.model.text_cache import cache_while_kept
 from skep.planner.stacks.routes import domains_of
 from skep.ports import Clock

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.workloads.containers.kept_volumes import describe_kept
-from skep.model.engine import Container, Volume
+from skep.model.docker.engine import Container, Volume
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.model.stacks.stack_objects import ClusterObject, ObjectKind, ObjectRef
 from skep.planner.render.data_mounts import object_of, volume_name
 from skep.planner.render.service_spec import WORKLOAD_LABEL
 from skep.planner.stacks import on_engine as engine_stacks

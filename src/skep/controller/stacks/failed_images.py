@@ -8,12 +8,12 @@ from dataclasses import replace
 
 from skep.controller.repository.stack_history import since_deletion, stack_of
 from skep.model import suggest
-from skep.model.builds import is_build, readable
-from skep.model.risks import Risk, RiskKind
+from skep.model.builds.builds import is_build, readable
 from skep.model.spec import StackSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import Deploy, Revision
 from skep.model.suggest import SiteKind
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
 from skep.planner.render.service_spec import image_of
 from skep.store import documents
 from skep.store.documents import SpecDocument

@@ -12,8 +12,8 @@ from itertools import takewhile
 from skep.controller.repository.revisions import revision_at, with_current_policies
 from skep.controller.repository.stack_history import current_deploy, good_releases, stack_of, successful
 from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.model.engine import Task
-from skep.model.images import same_image, unaliased
+from skep.model.docker.engine import Task
+from skep.model.docker.images import same_image, unaliased
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, ServiceImage
 from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle

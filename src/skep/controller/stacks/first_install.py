@@ -10,14 +10,14 @@ from skep.controller.stacks.admission import (
 )
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
-from skep.model.domains import PROXY_NETWORK
-from skep.model.engine import ClusterKind, ClusterSnapshot
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.errors import Fault
 from skep.model.remarks import Remark, as_notes
-from skep.model.risks import Road
 from skep.model.spec import StackSpec
+from skep.model.stacks.risks import Road
 from skep.model.suggest import SiteKind
-from skep.model.volumes import backup_policies, kept_volumes
+from skep.model.volumes.volumes import backup_policies, kept_volumes
 from skep.planner.backups.database_upgrades import moving_tag_risks
 from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
 from skep.planner.sets.policy_checks import policy_effects, set_faults, set_notes, summaries

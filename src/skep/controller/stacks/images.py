@@ -8,13 +8,13 @@ from skep.controller.builds.builds import Builds
 from skep.controller.loop.observations import Observations
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.stack_services import ClientLogins, RecentImages
-from skep.model.engine import PinnedImage
+from skep.model.docker.engine import PinnedImage
+from skep.model.docker.images import is_of_tag, repository
+from skep.model.docker.lookups import LookupFailure, Unresolved, resolve_fault
 from skep.model.errors import Fault, SkepError
-from skep.model.images import is_of_tag, repository
-from skep.model.lookups import LookupFailure, Unresolved, resolve_fault
 from skep.model.remarks import Remark
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.views import PLAIN, ApplyOptions
+from skep.model.views.views import PLAIN, ApplyOptions
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 

@@ -10,17 +10,17 @@ from dataclasses import replace
 from skep.controller.stacks.routing import other_services
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.stops import unended
-from skep.model.domains import PROXY_NETWORK
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.errors import ConflictError, Fault, RefusedError
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.nodes import serves
 from skep.model.remarks import Remark
-from skep.model.service_stop import is_stopped
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
-from skep.model.stack_objects import ClusterObject
-from skep.model.views import ObjectPlanView
+from skep.model.stacks.stack_objects import ClusterObject
+from skep.model.swarm.nodes import serves
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.views.views import ObjectPlanView
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.objects import REPLACE_ADVICE, Inventory, declared, network_change, references
 from skep.planner.urls.proxies import is_proxy_spec

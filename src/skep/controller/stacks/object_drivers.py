@@ -10,13 +10,13 @@ from typing import get_args
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
-from skep.model.encryption import encrypted
-from skep.model.engine import ClusterKind, Container, Node, Volume
+from skep.model.docker.engine import ClusterKind, Container, Node, Volume
+from skep.model.doctor.encryption import encrypted
+from skep.model.domains.held_requests import without_carriers
 from skep.model.errors import NotReadyError, SkepError
-from skep.model.holds import without_carriers
 from skep.model.json import JsonObject
-from skep.model.runs import RUN_LABEL
-from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.stacks.stack_objects import ClusterObject, ObjectKind, ObjectRef
 from skep.planner.render.container_spec import stack_refusal
 from skep.planner.stacks.objects import references
 from skep.ports import Engine, ObjectDriver

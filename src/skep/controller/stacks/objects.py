@@ -29,9 +29,9 @@ from skep.model.errors import (
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind, Pairs, StackSpec
 from skep.model.stack import StackContents, StackData
-from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectProblem, ObjectRef
+from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectProblem, ObjectRef
 from skep.model.state import Revision
-from skep.model.views import ObjectPlanView
+from skep.model.views.views import ObjectPlanView
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.objects import (
     Inventory,

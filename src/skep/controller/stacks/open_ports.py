@@ -9,9 +9,9 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.loop.alarm import Alarm
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
-from skep.model.engine import ClusterKind
-from skep.model.overview import ProblemView
+from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.views.overview import ProblemView
 from skep.planner.stacks.private_ports import private_port_problems, private_ports_of
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of

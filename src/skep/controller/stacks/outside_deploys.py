@@ -12,13 +12,13 @@ from skep.controller.repository.stack_history import current_deploy, stack_of, s
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.actuator import without_drains
-from skep.model.engine import PinnedImage, Service, is_job
+from skep.model.docker.engine import PinnedImage, Service, is_job
 from skep.model.json import JsonObject, object_at
 from skep.model.phrases import DEPLOYED_OUTSIDE
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.model.state import Deploy, Revision, ServiceImage
-from skep.model.views import ServicePlanView, StackPlanView
+from skep.model.views.views import ServicePlanView, StackPlanView
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import OLDEST_API, body_of, live_image, origin_of, service_change
 from skep.planner.stacks.domains import without_lost_domains

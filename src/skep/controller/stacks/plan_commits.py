@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.builds import COMMIT_FIELD, readable
-from skep.model.views import FieldView, ServicePlanView
+from skep.model.builds.builds import COMMIT_FIELD, readable
+from skep.model.views.views import FieldView, ServicePlanView
 
 
 def with_commits(plans: Sequence[ServicePlanView], commits: Mapping[str, str]) -> tuple[ServicePlanView, ...]:

@@ -11,7 +11,7 @@ from skep.controller.stacks.sandbox_checks import sandbox_remarks
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.remarks import Remark, as_notes
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import lan_notes

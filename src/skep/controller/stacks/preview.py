@@ -16,16 +16,16 @@ from skep.controller.stacks.network_changes import network_plans
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.status.schedule_views import with_next_runs
-from skep.model.engine import WANTED_STATES, Container, Node, PinnedImage, Service, Task, is_global, is_job
+from skep.model.docker.engine import WANTED_STATES, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError
 from skep.model.phrases import JOB_RUNS_AGAIN
 from skep.model.remarks import Remark
-from skep.model.service_stop import without_stop
-from skep.model.service_update import with_earlier_login
 from skep.model.spec import Kind, Spec, WorkloadSpec
 from skep.model.stack import ServiceOptions, StackContents
-from skep.model.stack_objects import ObjectRef
-from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
+from skep.model.stacks.stack_objects import ObjectRef
+from skep.model.swarm.service_stop import without_stop
+from skep.model.swarm.service_update import with_earlier_login
+from skep.model.views.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
 from skep.planner.render.anonymous_volumes import are_used
 from skep.planner.render.constraints import explain_unmet
 from skep.planner.render.left_fields import is_scheduled, left_fields, released_fields

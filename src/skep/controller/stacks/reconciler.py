@@ -35,15 +35,15 @@ from skep.controller.stacks.views import deploy_view, with_services
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
-from skep.model.engine import KILLED_CODE, Task
+from skep.model.docker.engine import KILLED_CODE, Task
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
-from skep.model.sets import StackTransferRecord
 from skep.model.spec import Key, StackSpec, WorkloadSpec
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.unsaved import Fill
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.sets.undone_jobs import undone_note
 from skep.planner.stacks.before_release import saved_note, settles_data, with_sealed_sets
 from skep.planner.stacks.deploy import (

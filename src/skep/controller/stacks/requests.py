@@ -57,13 +57,13 @@ from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
-from skep.model.delivery import Delivery
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.remarks import Remark, Severity, as_notes
-from skep.model.risks import Road, SentBuilds
 from skep.model.spec import Key, Kind, Spec, StackSpec
+from skep.model.stacks.delivery import Delivery
+from skep.model.stacks.risks import Road, SentBuilds
 from skep.model.state import Deploy, Revision
-from skep.model.views import (
+from skep.model.views.views import (
     PLAIN,
     ApplyOptions,
     ChangeView,

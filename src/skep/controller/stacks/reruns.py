@@ -18,7 +18,7 @@ from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents
 from skep.model.state import Deploy, Revision
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
 from skep.planner.sets.undone_jobs import undone_note
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.specs.canonical import to_json

@@ -4,9 +4,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.stack import NAMESPACE_LABEL, StackContents
-from skep.model.stack_objects import ClusterObject, ObjectRef
+from skep.model.stacks.stack_objects import ClusterObject, ObjectRef
 from skep.planner.stacks.objects import Inventory, data_of, labels_of, leftovers
 
 T = TypeVar("T", ClusterObject, Service)

@@ -15,10 +15,10 @@ from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
-from skep.model.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.views import PLAIN, ApplyOptions
-from skep.model.volumes import VolumeSwap, VolumeUse
+from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.views.views import PLAIN, ApplyOptions
+from skep.model.volumes.volumes import VolumeSwap, VolumeUse
 from skep.planner.backups.database_files import live_images
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.sandboxes.guards import opening_risks

@@ -19,8 +19,8 @@ from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.workloads.swarm.actuator import without_drains
-from skep.model.builds import is_build
-from skep.model.engine import PinnedImage, is_job
+from skep.model.builds.builds import is_build
+from skep.model.docker.engine import PinnedImage, is_job
 from skep.model.folder import BUILDS_FILE
 from skep.model.json import object_at
 from skep.model.remarks import Remark
@@ -28,7 +28,7 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackOrigin, StackService
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
 from skep.model.unsaved import Fill
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
 from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of

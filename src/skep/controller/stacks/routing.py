@@ -9,7 +9,7 @@ from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
 from skep.planner.holds.notes import (
     BlackoutCause,
     blackout_cause,

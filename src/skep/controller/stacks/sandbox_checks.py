@@ -7,7 +7,7 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.routing import other_specs
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.volume_pins import Pins
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import Fault, UnavailableError
 from skep.model.remarks import Remark
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK, SandboxKind

@@ -11,12 +11,12 @@ from skep.controller.off_loop import compute_off_loop
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.model.docker.images import is_id, with_tag
 from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
-from skep.model.images import is_id, with_tag
 from skep.model.json import object_at, value_at
-from skep.model.service_roles import is_one_shot
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackService
+from skep.model.stacks.service_roles import is_one_shot
 from skep.planner.render.service_spec import image_of
 from skep.specs.parse import SourceFile
 from skep.specs.stack import request_text

@@ -12,9 +12,9 @@ from skep.controller.repository.stack_history import stack_of
 from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Container, Service
+from skep.model.domains.held_requests import closed_carrier, without_carriers
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
-from skep.model.holds import closed_carrier, without_carriers
 from skep.model.json import JsonObject
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService

@@ -13,9 +13,9 @@ from skep.controller.repository.stack_history import current_deploy, stack_of
 from skep.controller.repository.stack_jobs import is_job
 from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.status.views import has_stopping_replica
+from skep.model.domains.urls import DomainView, UrlState, UrlView
 from skep.model.spec import Key, Kind
 from skep.model.state import Deploy, Exit
-from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.explain.messages import halt_of
 from skep.planner.members import is_current
 from skep.planner.releases.changes import Change, Release

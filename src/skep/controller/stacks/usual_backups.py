@@ -16,9 +16,9 @@ from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.backup_policy import StackPolicy
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.formats.sizes import size_text
 from skep.model.remarks import Remark
-from skep.model.restic import Cause, JobFailure, ListSets, Space
-from skep.model.sizes import size_text
+from skep.model.restic.restic import Cause, JobFailure, ListSets, Space
 from skep.model.spec import StackSpec
 from skep.planner.backups.members import members_of
 from skep.planner.render.constraints import is_open

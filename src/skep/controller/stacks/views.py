@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from skep.controller.repository.stack_history import current_deploy, since_deletion
-from skep.model.sets import StackTransferRecord
-from skep.model.views import DeployView, KeyView, MemberView
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
+from skep.model.views.views import DeployView, KeyView, MemberView
 from skep.planner.crashes import FREQUENT_CRASHES
 from skep.planner.explain.messages import halt_of
 from skep.planner.stacks.after_rollback import ways_out

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.model.engine import Container, Task
-from skep.model.images import build_of, is_of_tag, same_image
+from skep.model.docker.engine import Container, Task
+from skep.model.docker.images import build_of, is_of_tag, same_image
 from skep.model.state import Record
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 
 
 def container_build(container: Container) -> str:

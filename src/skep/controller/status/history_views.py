@@ -14,7 +14,7 @@ from skep.controller.repository.revisions import (
 from skep.controller.repository.stack_history import current_deploy, differs, since_deletion
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision
-from skep.model.views import RevisionView
+from skep.model.views.views import RevisionView
 from skep.specs.hidden_values import NO_VALUES, HiddenValues
 from skep.store.documents import SpecDocument, is_readable, spec_of
 

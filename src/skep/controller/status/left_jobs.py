@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from skep.model.phrases import FIX_LEFT_JOB, with_other_advice
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.explain.forecast import NOT_REPLACED
 
 _NOT_REPEATED = "runs again only in a deploy of its stack"

@@ -12,13 +12,21 @@ from skep.controller.workloads.containers.inventory import Found
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.status import FAILED, STOPPED, error_of, has_restart_limit
 from skep.controller.workloads.swarm.workload import ServiceWorkload
-from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, ClusterKind, ClusterSnapshot, Node, Task
+from skep.model.docker.engine import (
+    ENDED_STATES,
+    EXITED_STATES,
+    WANTED_STATES,
+    ClusterKind,
+    ClusterSnapshot,
+    Node,
+    Task,
+)
+from skep.model.docker.images import unaliased
 from skep.model.errors import SkepError
-from skep.model.images import unaliased
-from skep.model.nodes import address_of, availability_of
 from skep.model.spec import Kind
 from skep.model.state import ActionFailure, Entry, Health, Ledger, Life, Member, Record, Role
-from skep.model.views import KeyView, MemberView
+from skep.model.swarm.nodes import address_of, availability_of
+from skep.model.views.views import KeyView, MemberView
 from skep.planner.explain.forecast import NOT_REPLACED, Forecast, MissingMember, Next
 from skep.planner.explain.messages import explain_entry
 from skep.planner.members import follows_newest

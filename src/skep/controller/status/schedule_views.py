@@ -9,11 +9,11 @@ from skep.controller.repository.revisions import is_paused_by_user
 from skep.controller.repository.site_pause import SitePause
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
+from skep.model.formats.timetable import first_due_times_s, in_words, timetable, zone_name
 from skep.model.maintenance import MaintenancePolicy
-from skep.model.schedules import ScheduleView
+from skep.model.runs.schedules import ScheduleView
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
-from skep.model.timetable import first_due_times_s, in_words, timetable, zone_name
-from skep.model.views import ChangeView, PlanView, ServicePlanView
+from skep.model.views.views import ChangeView, PlanView, ServicePlanView
 from skep.planner.explain.object_problems import listing
 from skep.planner.schedules import next_run_s
 from skep.ports import Clock

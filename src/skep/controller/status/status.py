@@ -22,13 +22,13 @@ from skep.controller.status.overview.replicas import ObjectState
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.status.schedule_views import ScheduleViews
 from skep.controller.status.views import ViewCache, after_losses, formed_view, static_view
-from skep.model.builds import BUILD_PREFIX
+from skep.model.builds.builds import BUILD_PREFIX
+from skep.model.domains.urls import UrlView
 from skep.model.errors import NotReadyError
-from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import ClusterState, Event
-from skep.model.urls import UrlView
-from skep.model.views import ClusterView, KeyView, ListedViews, MemberView, RevisionView, UnmanagedStackView
+from skep.model.views.overview import Overview, ProblemView
+from skep.model.views.views import ClusterView, KeyView, ListedViews, MemberView, RevisionView, UnmanagedStackView
 from skep.planner.stacks.deploy import ServiceState
 from skep.planner.urls.reports import undeployed_view
 from skep.planner.urls.targets import Target, targets_of

@@ -10,13 +10,13 @@ from skep.controller.status.builds import running_builds
 from skep.controller.status.replica_views import Now, forecast_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import SkepError
 from skep.model.phrases import LEADER
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
-from skep.model.views import ClusterView, EngineView, KeyView, ListedViews, MemberView
+from skep.model.views.views import ClusterView, EngineView, KeyView, ListedViews, MemberView
 from skep.planner.explain.conditions import is_converged, unproven_s
 from skep.planner.explain.forecast import Forecast, MissingMember
 from skep.planner.explain.messages import explain_entry, explain_note

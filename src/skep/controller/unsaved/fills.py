@@ -21,13 +21,13 @@ from skep.controller.unsaved.sources import FillSources
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.stops import unended
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError, StaleTermError
-from skep.model.service_drain import is_settled
-from skep.model.service_stop import is_stopped
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.swarm.service_drain import is_settled
+from skep.model.swarm.service_stop import is_stopped
 from skep.model.unsaved import Fill, FillPart, FillState, UnsavedRecord
-from skep.model.volumes import local_volumes, volumes_on, with_pins
+from skep.model.volumes.volumes import local_volumes, volumes_on, with_pins
 from skep.planner.doctor import output, requests
 from skep.planner.explain.object_problems import listing
 from skep.planner.unsaved import fills

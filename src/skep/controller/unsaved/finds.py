@@ -12,7 +12,7 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.unsaved.early_searches import EarlySearches
 from skep.controller.unsaved.search import NO_RESULTS, FileSearch, Results
 from skep.controller.volume_pins import Pins
-from skep.model.doctor import NoReport, Obstacle
+from skep.model.doctor.doctor import NoReport, Obstacle
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.unsaved import Find, FindState, Settlement

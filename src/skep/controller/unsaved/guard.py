@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.unsaved.finds import Finds, Searching
 from skep.controller.unsaved.sources import FillSources
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.errors import SkepError, StaleTermError
-from skep.model.risks import Risk, RiskKind
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.unsaved import NO_FILL, Fill, FillState, Find, FindState, Settlement, UnsavedRecord
 from skep.planner.explain.object_problems import listing
 from skep.planner.unsaved import fills

@@ -8,7 +8,7 @@ from dataclasses import replace
 from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.jobs import Jobs
 from skep.controller.unsaved.search import EngineOf
-from skep.model.engine import ENDED_STATES, Node, Task
+from skep.model.docker.engine import ENDED_STATES, Node, Task
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.spec import WorkloadSpec
 from skep.model.unsaved import Find, FindState

@@ -15,11 +15,11 @@ from functools import partial
 from types import MappingProxyType
 
 from skep.controller.node_facts.facts import NodeFacts
-from skep.model.databases import is_within
-from skep.model.doctor import ContainerFiles, NoReport, Obstacle
-from skep.model.engine import Node
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import ContainerFiles, NoReport, Obstacle
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, StaleTermError
-from skep.model.logs import LogLine, LogOptions
+from skep.model.logs.logs import LogLine, LogOptions
 from skep.model.unsaved import ListedFile
 from skep.planner.doctor.mounts import HOST_SCRIPT, container_files, mounts_container, mounts_job
 from skep.planner.unsaved import engine_search

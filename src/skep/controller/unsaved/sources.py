@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 from skep.controller.runs.jobs import Jobs
 from skep.controller.unsaved.search import EngineOf
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotReadyError, SkepError, StaleTermError
 from skep.model.unsaved import Fill, FillMount, Find, FindState
-from skep.model.volumes import volumes_on
+from skep.model.volumes.volumes import volumes_on
 from skep.planner.unsaved import fills
 from skep.planner.unsaved.engine_search import mounts_below
 from skep.planner.unsaved.fills import Source

@@ -10,7 +10,7 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.unsaved.finds import Finds
 from skep.controller.unsaved.keeper import Keeper
 from skep.model.errors import NotReadyError, UnavailableError
-from skep.model.overview import ProblemView
+from skep.model.views.overview import ProblemView
 from skep.planner.unsaved.keeping import as_shown
 from skep.planner.unsaved.problems import unsaved_problems
 from skep.planner.volumes.live_containers import LiveContainer

@@ -11,7 +11,7 @@ from skep.controller.repository.revisions import must_not_run, revision_at
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.swarm.actuator import is_reached
 from skep.controller.workloads.swarm.backend import ServiceBackend
-from skep.model.engine import ClusterKind, ClusterSnapshot
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Life, Observed, Record
 from skep.planner.explain.conditions import is_deletion_done

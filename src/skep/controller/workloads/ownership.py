@@ -9,10 +9,10 @@ import re
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError
 from skep.model.json import JsonObject
-from skep.model.service_drain import excluded_nodes, is_updating, with_nodes_allowed
+from skep.model.swarm.service_drain import excluded_nodes, is_updating, with_nodes_allowed
 from skep.planner.render.service_spec import (
     CONTROLLER_LABEL,
     FINGERPRINT_LABEL,

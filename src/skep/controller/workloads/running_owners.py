@@ -5,9 +5,9 @@ from collections.abc import Collection, Sequence
 
 from skep.controller.clusters.static import kind_of
 from skep.controller.workloads.ownership import OwnerProbe, OwnerProbes, owner_from_name
-from skep.model.engine import ClusterKind
+from skep.model.docker.engine import ClusterKind
 from skep.model.errors import RefusedError
-from skep.model.runs import RUN_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.planner.render.service_spec import CONTROLLER_LABEL, UID_LABEL, WORKLOAD_LABEL
 from skep.ports import Clock, Engine
 

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack
 
 from skep.docker.endpoints import Access, docker_folder
 from skep.docker.engine import DockerEngines
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.system.folders import home_or_root
 
 

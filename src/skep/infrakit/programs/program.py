@@ -13,9 +13,9 @@ from typing import Any
 import click
 
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
-from skep.model.durations import GO_UNITS_S, parse_duration
-from skep.model.engine import TlsFiles
+from skep.model.docker.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError, leaf_errors
+from skep.model.formats.durations import GO_UNITS_S, parse_duration
 from skep.system.folders import home_folder, plugins_folder
 from skep.system.logs import configure, log
 

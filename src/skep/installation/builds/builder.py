@@ -22,11 +22,11 @@ from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.host import Host, on_each_host
 from skep.installation.secrets import Secrets
 from skep.installation.surroundings import BuildPlan, Console
-from skep.model.build_record import TAG_TIME, BuildRecord, image_of
-from skep.model.durations import age_text, time_text
+from skep.model.builds.build_record import TAG_TIME, BuildRecord, image_of
 from skep.model.errors import RefusedError, RejectedError, SkepError
 from skep.model.folder import BUILDS_FILE
-from skep.model.installation import HostState
+from skep.model.formats.durations import age_text, time_text
+from skep.model.installation.installation import HostState
 from skep.planner.explain.object_problems import listing
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.folders import local_path

@@ -6,7 +6,7 @@ from skep.installation.builds.builder import FolderBuilder, Freshness
 from skep.installation.hosts.host import Host
 from skep.installation.surroundings import BuildPlan, Console
 from skep.model.errors import RefusedError, SkepError
-from skep.model.installation import HostState
+from skep.model.installation.installation import HostState
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
 

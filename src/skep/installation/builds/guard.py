@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager, suppress
 
 from skep.installation.hosts.host import Host
 from skep.installation.surroundings import Console
-from skep.model.disks import BuilderDisk, BuilderSample, DiskUse
+from skep.model.disks.disks import BuilderDisk, BuilderSample, DiskUse
 from skep.model.errors import NoRoomError, RejectedError, SkepError
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 from skep.planner.disks import room
 
 MakeRoom = Callable[[str, int], str]

@@ -2,7 +2,7 @@
 
 from skep.installation.folder import PUBLIC_MODE, Folder, writing
 from skep.installation.stack_files import read_records
-from skep.model.build_record import BuildRecord, Records, encode_records
+from skep.model.builds.build_record import BuildRecord, Records, encode_records
 from skep.model.folder import BUILDS_FILE
 from skep.system.files import write_atomically
 

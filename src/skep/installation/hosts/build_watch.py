@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from contextlib import closing, suppress
 
-from skep.model.disks import STAT_FORMAT, BuilderDisk, BuilderSample
+from skep.model.disks.disks import STAT_FORMAT, BuilderDisk, BuilderSample
 from skep.model.errors import UnavailableError, shortened
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Session, Ssh, as_root

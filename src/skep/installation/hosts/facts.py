@@ -22,11 +22,11 @@ from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.log_keeper import log_keeper
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
-from skep.model.encryption import ENCRYPTED_OPTION
+from skep.model.doctor.encryption import ENCRYPTED_OPTION
 from skep.model.errors import shortened
-from skep.model.host_networks import own_addresses
-from skep.model.host_obstacles import HostObstacles, HostPort
-from skep.model.installation import (
+from skep.model.hosts.host_networks import own_addresses
+from skep.model.hosts.host_obstacles import HostObstacles, HostPort
+from skep.model.installation.installation import (
     Database,
     ForeignSkep,
     HostState,

@@ -13,8 +13,8 @@ from ipaddress import ip_address
 import msgspec
 
 from skep.installation.hosts.scripts import PACKAGES
-from skep.model.firewall import FIREWALL_UNIT, FirewallTable, HostFirewall, SwarmTraffic, merged
-from skep.model.host_networks import own_addresses
+from skep.model.hosts.firewall import FIREWALL_UNIT, FirewallTable, HostFirewall, SwarmTraffic, merged
+from skep.model.hosts.host_networks import own_addresses
 from skep.system.nftables import LIST_TABLE, read_table, table_text
 
 _FILE = "/opt/skep/firewall.nft"

@@ -6,13 +6,13 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
 
-from skep.model.disks import BuilderDisk, BuilderSample
+from skep.model.disks.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RefusedError, RejectedError, SkepError
-from skep.model.firewall import FirewallTable
-from skep.model.host_obstacles import HostObstacles
-from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.host_obstacles import HostObstacles
+from skep.model.hosts.swarm_links import SwarmLink
+from skep.model.installation.installation import HostState, Login, ManagerKey, Setup, Stamp
 from skep.model.leadership import LeaderView
-from skep.model.swarm_links import SwarmLink
 
 UP_S = 120.0
 """The time for a server to come up. A Swarm's election and skep's own take up to 35 s together."""

@@ -5,7 +5,7 @@ connects to a closed port of the other nodes' endpoints. A refusal has crossed t
 probe needs no image and no quorum, and creates nothing. Without an ingress network, it uses the other overlays.
 """
 
-from skep.model.swarm_links import Channel, SwarmLink
+from skep.model.hosts.swarm_links import Channel, SwarmLink
 
 PROBE_LINKS = r"""
 ask() { timeout 20 docker "$@" 2>/dev/null; }

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from skep.model.host_obstacles import HostPort, Listener
+from skep.model.hosts.host_obstacles import HostPort, Listener
 
 _SOCKET = re.compile(
     r'^(?P<protocol>tcp|udp) +\S+ +\d+ +\d+ +(?P<address>\S+):(?P<port>\d+) +\S+(?: +users:\(\("(?P<program>.*?)",'

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 
-from skep.model.kept_logs import LogKeeper
+from skep.model.logs.kept_logs import LogKeeper
 from skep.system.kept_logs.programs import KEEPER_FILE, SETTINGS_FILE, program_text
 
 _UNIT = "skep-logs.service"

@@ -11,7 +11,7 @@ import base64
 import shlex
 from collections.abc import Mapping
 
-from skep.model.installation import SOURCE_CACHE
+from skep.model.installation.installation import SOURCE_CACHE
 from skep.plugins.ssh import scripts as docker_scripts
 from skep.settings.installed import AGE_KEY_FILE
 

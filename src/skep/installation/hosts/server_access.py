@@ -8,7 +8,7 @@ import msgspec
 
 from skep.installation.hosts.scripts import KEY_MARK
 from skep.model.errors import RefusedError
-from skep.model.installation import SSH_CONFIG, Login, ManagerKey
+from skep.model.installation.installation import SSH_CONFIG, Login, ManagerKey
 
 _FOLDER = PurePosixPath(SSH_CONFIG).parent
 _KEY = r"[\w@.-]+ [A-Za-z0-9+/=]+"

@@ -20,13 +20,13 @@ from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host, LockedError
 from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
 from skep.installation.hosts.passphrases import Passphrases
-from skep.model.disks import BuilderDisk, BuilderSample
+from skep.model.disks.disks import BuilderDisk, BuilderSample
 from skep.model.errors import RefusedError, RejectedError, SkepError, UnavailableError, shortened
-from skep.model.firewall import FirewallTable
-from skep.model.host_obstacles import HostObstacles
-from skep.model.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.host_obstacles import HostObstacles
+from skep.model.hosts.swarm_links import SwarmLink
+from skep.model.installation.installation import HostState, Login, ManagerKey, Setup, Stamp, StoreKind, why_not_up
 from skep.model.leadership import LeaderView
-from skep.model.swarm_links import SwarmLink
 from skep.specs.endpoints import SshTarget
 from skep.system.files import write_atomically
 from skep.system.kept_logs.programs import program_text

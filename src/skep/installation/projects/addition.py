@@ -22,7 +22,7 @@ from skep.installation.projects.routing import balancer_settings
 from skep.installation.projects.samples import sample_questions, supply_database_urls, take_samples
 from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
 from skep.installation.projects.trial import check_draft, read_draft
-from skep.model.database_images import is_data_store
+from skep.model.databases.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.model.json import JsonObject

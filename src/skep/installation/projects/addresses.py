@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from skep.installation.projects.containers import runs_server
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.project import Project
-from skep.model.domains import split_domain
-from skep.model.images import repository
+from skep.model.docker.images import repository
+from skep.model.domains.domains import split_domain
 from skep.specs.compose.sample_values import is_local_address
 
 _ADDRESS = re.compile(

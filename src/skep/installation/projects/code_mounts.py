@@ -21,7 +21,7 @@ from skep.installation.projects.images import (
 )
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.specs.compose.host import absolute
 
 _TOOLING = {"docker", "compose", "scripts", "requirements", "conf", "config", "deploy", "patches", "prisma"}

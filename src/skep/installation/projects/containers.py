@@ -9,9 +9,9 @@ from skep.installation.dockerfile import Stage
 from skep.installation.projects.images import code_folders, dockerfile_of, stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers, MountKind
-from skep.model.database_images import is_data_store
-from skep.model.databases import is_within
-from skep.model.images import repository
+from skep.model.databases.database_images import is_data_store
+from skep.model.databases.databases import is_within
+from skep.model.docker.images import repository
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.shapes import Section
 

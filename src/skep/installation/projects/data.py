@@ -15,8 +15,8 @@ from skep.installation.projects.containers import Container, find_containers, so
 from skep.installation.projects.database_signs import SQLITE_ENDINGS, Sign, find_sign, is_server_kept, server_folder
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import NO_DATA, Answers, Flag, MountKind, Question, code_fault
-from skep.model.database_servers.postgres import FORMER_DATA, POSTGRES_HOME
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
+from skep.model.databases.servers.postgres import FORMER_DATA, POSTGRES_HOME
 from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.shapes import Section

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.containers import Container, target_of
 from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
-from skep.model.database_images import has_official_layout, is_database_server, server_in
-from skep.model.database_servers.postgres import POSTGRES_HOME
-from skep.model.databases import DataFolder, data_folder, database_named, is_within
-from skep.model.images import repository
+from skep.model.databases.database_images import has_official_layout, is_database_server, server_in
+from skep.model.databases.databases import DataFolder, data_folder, database_named, is_within
+from skep.model.databases.servers.postgres import POSTGRES_HOME
+from skep.model.docker.images import repository
 
 SQLITE_ENDINGS = (".db", ".sqlite", ".sqlite3")
 

@@ -46,7 +46,7 @@ from skep.installation.projects.variables import dotenv_questions, read_with_var
 from skep.model.defaults import Defaults
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import ENV_FILE
-from skep.model.paths import path_key
+from skep.model.stacks.paths import path_key
 from skep.specs.compose.host import absolute
 
 

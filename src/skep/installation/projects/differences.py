@@ -13,9 +13,9 @@ from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import CLOSED, Answers, Flag
 from skep.installation.projects.routing import LOOP_RISK, WEB_SERVER, Route, find_listeners
-from skep.model.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
+from skep.model.domains.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
 from skep.model.json import JsonObject
-from skep.model.open_ports import PROXY_PORTS, open_ports, ports_text
+from skep.model.stacks.open_ports import PROXY_PORTS, open_ports, ports_text
 from skep.planner.holds.notes import blackout_note
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.objects import declared, references

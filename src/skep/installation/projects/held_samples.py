@@ -16,7 +16,7 @@ from skep.installation.projects.published import (
     variables_in,
     written_variables,
 )
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.encrypted_values import sample_mark

@@ -8,7 +8,7 @@ from fnmatch import fnmatchcase
 
 from skep.installation.dockerfile import DOCKERFILE, Stage, read_stage, read_stages
 from skep.installation.projects.project import Project, ProjectFiles, escaped
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.user_text import decode
 from skep.specs.compose.host import absolute
 

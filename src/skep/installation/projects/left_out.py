@@ -9,8 +9,8 @@ from skep.installation.projects.images import text_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import KEEP, Answers, Flag, Question
 from skep.installation.projects.routing import find_listeners
-from skep.model.images import repository
-from skep.model.traefik_labels import is_traefik
+from skep.model.docker.images import repository
+from skep.model.docker.traefik_labels import is_traefik
 from skep.model.user_text import decode
 from skep.specs.compose.compose_behaviour import OFF
 from skep.specs.compose.mounts import RELATIVE

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from skep.installation.projects.draft import RESET, Draft, Override
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import DROP, KEEP, Answers, Flag, Question
+from skep.model.docker.traefik_labels import Middleware, Router, is_routing_label, is_traefik, other_guards, routers_in
 from skep.model.errors import RefusedError
-from skep.model.traefik_labels import Middleware, Router, is_routing_label, is_traefik, other_guards, routers_in
 from skep.specs.compose.password_texts import passwords_in
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.compose.variables import PROJECT_NAME

@@ -14,11 +14,11 @@ from skep.installation.projects.images import CODE_FILE, context_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers, Flag, MountKind, Question
 from skep.installation.projects.settings_secrets import needs_secret, secret_mounts
-from skep.model.database_servers.postgres import POSTGRES_HOME
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
+from skep.model.databases.servers.postgres import POSTGRES_HOME
 from skep.model.errors import RefusedError, did_you_mean
 from skep.model.folder import ENV_FILE
-from skep.model.paths import path_key
+from skep.model.stacks.paths import path_key
 from skep.model.user_text import printable
 from skep.specs.compose.host import absolute
 from skep.specs.compose.mounts import RELATIVE

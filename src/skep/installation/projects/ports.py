@@ -14,11 +14,11 @@ from skep.installation.projects.project import Project
 from skep.installation.projects.questions import ASK, CLOSED, OPEN, Answers, Flag, Question, require_subjects
 from skep.installation.projects.routing import MAIL_PORTS, NOT_HTTP, Route
 from skep.installation.projects.seen_variables import seen_variables
-from skep.model.database_images import is_data_store
+from skep.model.databases.database_images import is_data_store
 from skep.model.defaults import Defaults
-from skep.model.domains import split_domain
+from skep.model.domains.domains import split_domain
 from skep.model.errors import RefusedError
-from skep.model.open_ports import PROXY_PORTS
+from skep.model.stacks.open_ports import PROXY_PORTS
 from skep.specs.compose.shapes import EXTENSION, Section
 
 _PATH = "/PATH"

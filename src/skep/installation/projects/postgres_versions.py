@@ -11,8 +11,8 @@ from skep.installation.projects.containers import target_of
 from skep.installation.projects.draft import Draft
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import KEEP, Answers, Flag, Question
-from skep.model.database_servers.postgres import FORMER_DATA
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
+from skep.model.databases.servers.postgres import FORMER_DATA
 from skep.specs.compose.mounts import RELATIVE
 from skep.specs.compose.shapes import Section
 

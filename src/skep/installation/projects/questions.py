@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar
 
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.domains import PORT_MAX
 

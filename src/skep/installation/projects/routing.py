@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.images import stage_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Answers, Flag, Question
-from skep.model.database_images import is_data_store
+from skep.model.databases.database_images import is_data_store
+from skep.model.docker.images import repository
 from skep.model.errors import RefusedError, did_you_mean
-from skep.model.images import repository
-from skep.model.open_ports import PROXY_PORTS
+from skep.model.stacks.open_ports import PROXY_PORTS
 from skep.model.user_text import decode
 from skep.specs.compose.report import Report
 from skep.specs.compose.yaml_tree import Node, parse, scalars_in

@@ -8,7 +8,7 @@ from skep.installation.projects.images import context_of, dockerfile_of, fallbac
 from skep.installation.projects.project import Project
 from skep.installation.projects.published import is_env_name, is_sample_name, variables_in
 from skep.installation.projects.questions import Answers
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.folder import ENV_FILE
 from skep.model.user_text import decode
 from skep.specs.compose.sample_values import is_local_address

@@ -12,10 +12,10 @@ from skep.installation.projects.existing import Existing
 from skep.installation.projects.kept_secrets import SecretChanges, as_dotenv, words_in
 from skep.installation.projects.project import ProjectFiles, choose_files, dotenv_path, is_compose_file
 from skep.installation.projects.questions import USE, Answers, Flag
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, STACK_FILE_NAMES
-from skep.model.paths import PATH_LABEL
+from skep.model.stacks.paths import PATH_LABEL
 from skep.specs.compose.host import absolute
 
 

@@ -18,7 +18,7 @@ from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import KEEP, Answers, Flag
 from skep.installation.projects.seen_variables import variables_in_image
 from skep.installation.projects.variables import is_needed_key, stand_in
-from skep.model.database_images import USUAL_PORTS, server_in
+from skep.model.databases.database_images import USUAL_PORTS, server_in
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode

@@ -23,7 +23,7 @@ from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import Answers, Flag, Question
 from skep.installation.projects.stand_ins import StandIns
 from skep.installation.projects.trial import Changes, check_draft, read_changed
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
 from skep.model.user_text import decode

@@ -17,7 +17,7 @@ from skep.installation.projects.project import Project, ProjectFiles, UnsetError
 from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import ASK, KEEP, NO_VALUE, SHELL, SKIP, USE, Answers, Flag, Question
 from skep.model.defaults import Defaults
-from skep.model.domains import split_domain
+from skep.model.domains.domains import split_domain
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_FILE
 from skep.model.user_text import decode

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 from skep.model.alerts import AlertState, Outbox, Receiver
 from skep.model.leadership import LeaderView, LeaseLosses
-from skep.model.overview import Attention, ProblemView
 from skep.model.suggest import SiteKind
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.alerts.outbox import Findings, compose, watch
 from skep.planner.alerts.text import in_state
 from skep.planner.explain.reasons import advice_for

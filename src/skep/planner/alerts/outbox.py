@@ -22,11 +22,11 @@ from skep.model.alerts import (
     Topic,
     TrackedProblem,
 )
+from skep.model.domains.urls import DomainView, UrlState
 from skep.model.errors import shortened
-from skep.model.overview import Attention, ProblemView
-from skep.model.shrunk_dumps import DUMP_SHRUNK
+from skep.model.stack_backups.shrunk_dumps import DUMP_SHRUNK
 from skep.model.suggest import SiteKind
-from skep.model.urls import DomainView, UrlState
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.alerts.text import FAILED_RUNS, has_failed
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.reasons import advice_for

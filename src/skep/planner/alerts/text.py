@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from itertools import accumulate
 
 from skep.model.alerts import Alert, AlertState, DomainState, Message, Notice
-from skep.model.durations import duration_text
-from skep.model.urls import UrlState
+from skep.model.domains.urls import UrlState
+from skep.model.formats.durations import duration_text
 from skep.planner.alerts.folding import folded
 from skep.planner.explain.object_problems import listing
 from skep.planner.urls.reports import no_answer

@@ -21,8 +21,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.model.restic import BatchPlace
-from skep.model.transfers import StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
+from skep.model.restic.restic import BatchPlace
+from skep.model.volume_backups.transfers import StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups.observation import guarded_volumes
 from skep.planner.backups.orders import READ_BACKS, owner_of, repository_of, unnamed_job
 from skep.planner.backups.safeguards import is_worth_saving, writes_live_copy

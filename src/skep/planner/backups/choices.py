@@ -10,11 +10,11 @@ This rule does not apply if the target has no data, as after the loss of a host.
 from collections.abc import Iterable, Sequence
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import age_limit_text, time_text
 from skep.model.errors import RefusedError
-from skep.model.restic import Snapshot
-from skep.model.transfers import TransferItem
+from skep.model.formats.durations import age_limit_text, time_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Snapshot
+from skep.model.volume_backups.transfers import TransferItem
 from skep.planner.backups.reports import ID_SHOWN
 
 CHOICES_SHOWN = 8

@@ -9,10 +9,10 @@ keeps both that backup and the ones that it would keep without it.
 
 from collections.abc import Iterable, Sequence
 
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
 from skep.model.errors import RefusedError
-from skep.model.restic import Snapshot
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Snapshot
 from skep.planner.backups.reports import ID_SHOWN
 
 SKEW_S = 300.0

@@ -9,18 +9,18 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
-from skep.model.backup_sets import BackupSet
-from skep.model.builds import is_build
-from skep.model.database_images import major_of, names_version, server_in
-from skep.model.databases import suitable_database
-from skep.model.durations import time_text
-from skep.model.engine import Service
-from skep.model.images import build_of, is_of_tag, repository, same_image, unaliased
+from skep.model.builds.builds import is_build
+from skep.model.databases.database_images import major_of, names_version, server_in
+from skep.model.databases.databases import suitable_database
+from skep.model.docker.engine import Service
+from skep.model.docker.images import build_of, is_of_tag, repository, same_image, unaliased
+from skep.model.formats.durations import time_text
 from skep.model.remarks import Remark
-from skep.model.restic import Listing, Snapshot, SnapshotKind
-from skep.model.service_stop import is_stopped
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import TransferItem
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.volume_backups.transfers import TransferItem
 from skep.planner.backups.members import Member
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.render.service_spec import image_of

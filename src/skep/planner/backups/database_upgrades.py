@@ -8,11 +8,11 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from skep.model.builds import UNBUILT, is_build, readable
-from skep.model.database_images import Server, major_of, server_in, tag_of
-from skep.model.images import build_of
-from skep.model.risks import Risk, RiskKind
+from skep.model.builds.builds import UNBUILT, is_build, readable
+from skep.model.databases.database_images import Server, major_of, server_in, tag_of
+from skep.model.docker.images import build_of
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.backups.database_files import leaves_image
 from skep.planner.volumes.databases import database_volumes
 

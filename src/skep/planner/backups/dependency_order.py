@@ -13,7 +13,7 @@ from graphlib import CycleError, TopologicalSorter
 
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import Dependency
-from skep.model.transfers import Dependant, StoredTransfer
+from skep.model.volume_backups.transfers import Dependant, StoredTransfer
 from skep.planner.backups.observation import TransferObservation, VolumeUser
 from skep.planner.volumes.checks import writer_of
 

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from skep.model.backup_policy import full_name
-from skep.model.durations import duration_text
-from skep.model.freezes import LongFreeze
-from skep.model.overview import Attention, ProblemView
-from skep.model.transfers import StoredTransfer, StoredTransfers, TransferRecord
+from skep.model.formats.durations import duration_text
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.freezes import LongFreeze
+from skep.model.volume_backups.transfers import StoredTransfer, StoredTransfers, TransferRecord
 from skep.planner.backups.long_freezes import cause_text, is_too_long, remedy_text
 
 

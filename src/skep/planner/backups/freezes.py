@@ -22,10 +22,10 @@ from datetime import datetime
 from zoneinfo import ZoneInfo
 
 from skep.model.backup_policy import BackupPolicy
-from skep.model.durations import duration_text
-from skep.model.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState, freeze_max_s
-from skep.model.timetable import next_due_s
-from skep.model.transfers import StoredTransfer, TransferItem, TransferStep
+from skep.model.formats.durations import duration_text
+from skep.model.formats.timetable import next_due_s
+from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState, freeze_max_s
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferStep
 from skep.planner.backups.long_freezes import cause_text, is_too_long
 from skep.planner.backups.orders import owner_of
 

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from skep.model.errors import Fault
-from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Kind, Mount, WorkloadSpec
-from skep.model.volumes import NO_DATA, is_on_disk
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volumes.volumes import NO_DATA, is_on_disk
 from skep.planner.volumes.live_containers import is_listed
 
 _OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")

@@ -17,7 +17,7 @@ import hashlib
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from skep.model.restic import AddKey, JobKey, ListedKey, Order, Repository
+from skep.model.restic.restic import AddKey, JobKey, ListedKey, Order, Repository
 from skep.planner.schedules import CORRECTION_S
 
 PASSWORD_BYTES = 32

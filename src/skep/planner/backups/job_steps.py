@@ -6,9 +6,9 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.model import restic
-from skep.model.restic import Cause, JobFailure, Snapshot, Space
-from skep.model.transfers import (
+from skep.model.restic import restic
+from skep.model.restic.restic import Cause, JobFailure, Snapshot, Space
+from skep.model.volume_backups.transfers import (
     StoredJob,
     StoredTransfer,
     TransferItem,

@@ -7,8 +7,8 @@ kill is also a problem, until a backup succeeds without one.
 from collections.abc import Sequence
 
 from skep.model.backup_policy import full_name
-from skep.model.overview import Attention, ProblemView
-from skep.model.transfers import StoredTransfer, Transfer, TransferKind, TransferStep
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.transfers import StoredTransfer, Transfer, TransferKind, TransferStep
 from skep.planner.backups.observation import TransferObservation
 from skep.planner.backups.reports import noun_and_name
 from skep.planner.explain.object_problems import listing

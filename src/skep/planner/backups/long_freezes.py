@@ -3,10 +3,10 @@
 import math
 from collections.abc import Iterable, Sequence
 
-from skep.model.durations import duration_text
-from skep.model.freezes import LongFreeze, staging_max_s
-from skep.model.sizes import size_text
-from skep.model.transfers import StoredTransfer
+from skep.model.formats.durations import duration_text
+from skep.model.formats.sizes import size_text
+from skep.model.volume_backups.freezes import LongFreeze, staging_max_s
+from skep.model.volume_backups.transfers import StoredTransfer
 from skep.planner.backups.members import Member
 
 # A host copies about so many bytes in the time in which it links a file, creates a folder, or creates a file's copy.

@@ -10,11 +10,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
-from skep.model.durations import age_limit_text
-from skep.model.overview import ProblemView
-from skep.model.sets import SavedDump, StackTransfer
+from skep.model.formats.durations import age_limit_text
+from skep.model.stack_backups.stack_transfers import SavedDump, StackTransfer
 from skep.model.state import VolumeTrouble
-from skep.model.transfers import Transfer, TransferKind, TransferState
+from skep.model.views.overview import ProblemView
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferState
 from skep.planner.backups.clocks import age_s
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing

@@ -4,23 +4,22 @@ A mark is a node label that calls the node's copy of a volume partial, whole, or
 has set it. It survives the loss of skep's store. Without it, a store from a backup could start a service on a
 half-written copy, or resume a restore over newer data.
 
-`model/copy_marks.py` defines the marks, and `controller/backups/marks.py` reads and writes them.
+`model/volumes/copy_marks.py` defines the marks, and `controller/backups/marks.py` reads and writes them.
 """
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.copy_marks import TRIAL_S, CopyState, Mark, marks_on
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
 from skep.model.json import value_at
-from skep.model.restic import TARGET_LABEL, VOLUME_LABEL
-from skep.model.runs import RUN_LABEL
-from skep.model.service_stop import is_stopped
-from skep.model.service_update import has_completed
+from skep.model.restic.restic import TARGET_LABEL, VOLUME_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
-from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
-from skep.model.transfers import (
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.swarm.service_update import has_completed
+from skep.model.volume_backups.swaps import ASIDE_PREFIX, INCOMING_PREFIX
+from skep.model.volume_backups.transfers import (
     OldCopy,
     StoredJob,
     StoredTransfer,
@@ -31,6 +30,7 @@ from skep.model.transfers import (
     TransferState,
     TransferStep,
 )
+from skep.model.volumes.copy_marks import TRIAL_S, CopyState, Mark, marks_on
 from skep.planner.backups.orders import RESTORES
 from skep.planner.backups.records import mounted, with_old_copy, with_transfer, without_old_copy
 from skep.planner.backups.transitions import abandoned

@@ -5,10 +5,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from skep.model.backup_policy import BackupPolicy, StackPolicy, While
-from skep.model.domains import PROXY_NETWORK
-from skep.model.open_ports import PROXY_PORTS, open_ports
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.volumes import Pin, backup_policies, is_local
+from skep.model.stacks.open_ports import PROXY_PORTS, open_ports
+from skep.model.volumes.volumes import Pin, backup_policies, is_local
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.pins import pinned_by
 

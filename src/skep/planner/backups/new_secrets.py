@@ -5,10 +5,10 @@ The install first tries to open the repository with them, since a wrong password
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-from skep.model.installed import RepositoryAccess, RepositoryChange
-from skep.model.restic import ADDRESS_VARIABLES, Cause, JobFailure, Outcome, Repository
-from skep.model.sets import StackTransferRecord
-from skep.model.transfers import TransferRecord
+from skep.model.installation.installed import RepositoryAccess, RepositoryChange
+from skep.model.restic.restic import ADDRESS_VARIABLES, Cause, JobFailure, Outcome, Repository
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
+from skep.model.volume_backups.transfers import TransferRecord
 
 
 def change_of(

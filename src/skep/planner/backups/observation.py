@@ -6,7 +6,7 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.model.transfers import Dependant, StoredTransfer, TransferKind, TransferStep
+from skep.model.volume_backups.transfers import Dependant, StoredTransfer, TransferKind, TransferStep
 from skep.planner.explain.object_problems import listing
 
 

@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from skep.model.backup_policy import full_name
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.overview import Attention, ProblemView
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import (
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.transfers import (
     CopyReader,
     OldCopy,
     StoredTransfer,
@@ -25,7 +25,7 @@ from skep.model.transfers import (
     TransferPlanView,
     TransferStep,
 )
-from skep.model.volumes import volumes_on
+from skep.model.volumes.volumes import volumes_on
 from skep.planner.backups import swaps
 from skep.planner.backups.database_files import database_of
 from skep.planner.backups.plans import why_closed

@@ -4,13 +4,20 @@ import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 
-from skep.model import restic
 from skep.model.backup_policy import utc_day
-from skep.model.backup_sets import SetName
-from skep.model.freezes import staged_name
-from skep.model.restic import Order, SnapshotKind
-from skep.model.swaps import ASIDE_PREFIX, INCOMING_PREFIX
-from skep.model.transfers import SAVING, StoredJob, StoredTransfer, TransferItem, TransferKind, TransferStep
+from skep.model.restic import restic
+from skep.model.restic.backup_sets import SetName
+from skep.model.restic.restic import Order, SnapshotKind
+from skep.model.volume_backups.freezes import staged_name
+from skep.model.volume_backups.swaps import ASIDE_PREFIX, INCOMING_PREFIX
+from skep.model.volume_backups.transfers import (
+    SAVING,
+    StoredJob,
+    StoredTransfer,
+    TransferItem,
+    TransferKind,
+    TransferStep,
+)
 from skep.planner.backups.restic_batches import snapshot_saved_by
 
 BACKUPS = frozenset(

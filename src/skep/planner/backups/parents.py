@@ -11,8 +11,15 @@ miss such a write in rare cases, so one backup in each week reads every file.
 
 from dataclasses import replace
 
-from skep.model.restic import Cause
-from skep.model.transfers import Parent, StoredJob, StoredTransfer, TransferItem, TransferRecord, TransferStep
+from skep.model.restic.restic import Cause
+from skep.model.volume_backups.transfers import (
+    Parent,
+    StoredJob,
+    StoredTransfer,
+    TransferItem,
+    TransferRecord,
+    TransferStep,
+)
 from skep.planner.backups.orders import owner_of
 
 DAY_S = 86_400.0

@@ -19,19 +19,18 @@ from itertools import count
 
 from skep.model import suggest
 from skep.model.backup_policy import STOP_DEADLINE_S, BackupPolicy
-from skep.model.backup_sets import SetName
-from skep.model.copy_marks import TRIAL_S
-from skep.model.durations import duration_text, time_text
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
+from skep.model.formats.durations import duration_text, time_text
+from skep.model.formats.sizes import size_text
 from skep.model.json import list_at, object_at
-from skep.model.restic import JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
-from skep.model.runs import RUN_LABEL
-from skep.model.service_stop import without_stop
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRequest
-from skep.model.sizes import size_text
+from skep.model.restic.backup_sets import SetName
+from skep.model.restic.restic import JobFailure, Listing, Repository, Snapshot, SnapshotKind, Space
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import (
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
+from skep.model.swarm.service_stop import without_stop
+from skep.model.volume_backups.transfers import (
     Reservation,
     StoredTransfer,
     Transfer,
@@ -43,7 +42,8 @@ from skep.model.transfers import (
     TransferStep,
     wait_command,
 )
-from skep.model.volumes import (
+from skep.model.volumes.copy_marks import TRIAL_S
+from skep.model.volumes.volumes import (
     VolumeState,
     is_single,
     kept_volumes,

@@ -5,13 +5,13 @@ from dataclasses import dataclass, fields
 from typing import NamedTuple
 
 from skep.model.backup_policy import BackupPolicy, Keep, StackPolicy
-from skep.model.durations import duration_text, time_text
 from skep.model.errors import Fault, did_you_mean
+from skep.model.formats.durations import duration_text, time_text
+from skep.model.formats.timetable import first_due_times_s, in_words, next_due_s
 from skep.model.remarks import Remark
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.timetable import first_due_times_s, in_words, next_due_s
-from skep.model.volumes import Pin, VolumeSite, backup_policies
+from skep.model.volumes.volumes import Pin, VolumeSite, backup_policies
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.members import Member, unsuited
 from skep.planner.explain.object_problems import listing

@@ -10,13 +10,13 @@ from itertools import takewhile
 
 from skep.model import suggest
 from skep.model.backup_policy import BackupPolicy, CoveredVolume, full_name
-from skep.model.durations import time_text
-from skep.model.overview import Attention, ProblemView, RootFault, Suspect
-from skep.model.restic import Cause, JobFailure, Outcome, Pruned
-from skep.model.sets import StackTransfer, StackTransferKind
+from skep.model.formats.durations import time_text
+from skep.model.restic.restic import Cause, JobFailure, Outcome, Pruned
+from skep.model.restic.upkeep import Chore, Setback, UpkeepRecord
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
 from skep.model.suggest import SiteKind
-from skep.model.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
-from skep.model.upkeep import Chore, Setback, UpkeepRecord
+from skep.model.views.overview import Attention, ProblemView, RootFault, Suspect
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRecord, TransferState, wait_command
 from skep.planner.backups.clocks import is_future, last_past_s
 from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied
 from skep.planner.backups.reports import noun_and_name, subject_of

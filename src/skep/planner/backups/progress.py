@@ -7,8 +7,8 @@ each run of restic within a read counts from 0.
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from skep.model.restic import JobState
-from skep.model.transfers import StoredTransfer, TransferStep
+from skep.model.restic.restic import JobState
+from skep.model.volume_backups.transfers import StoredTransfer, TransferStep
 from skep.planner.backups import batches
 
 _OF_SNAPSHOT = (TransferStep.READ, TransferStep.STAGE, TransferStep.FIRST_RESTORE, TransferStep.RESTORE)

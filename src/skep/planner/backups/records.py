@@ -10,10 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
-from skep.model.durations import duration_text
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
+from skep.model.formats.durations import duration_text
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import (
+from skep.model.volume_backups.transfers import (
     OldCopy,
     StoredTransfer,
     StoredTransfers,

@@ -3,12 +3,12 @@
 from collections.abc import Iterable
 
 from skep.model import suggest
-from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.durations import duration_text, time_text
-from skep.model.restic import Cause, Snapshot
-from skep.model.sets import StackTransfer
-from skep.model.sizes import size_text
-from skep.model.transfers import (
+from skep.model.formats.durations import duration_text, time_text
+from skep.model.formats.sizes import size_text
+from skep.model.restic.backup_sets import BackupSet, SetReason
+from skep.model.restic.restic import Cause, Snapshot
+from skep.model.stack_backups.stack_transfers import StackTransfer
+from skep.model.volume_backups.transfers import (
     SAVING,
     Reservation,
     StoredTransfer,

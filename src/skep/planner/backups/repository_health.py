@@ -8,10 +8,10 @@ import hashlib
 from dataclasses import replace
 from typing import TypeVar
 
-from skep.model.restic import Cause, Repository
-from skep.model.sets import StoredStackTransfers
-from skep.model.transfers import StoredTransfers
-from skep.model.upkeep import Chore, Loss, Setback, UpkeepRecord
+from skep.model.restic.restic import Cause, Repository
+from skep.model.restic.upkeep import Chore, Loss, Setback, UpkeepRecord
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
+from skep.model.volume_backups.transfers import StoredTransfers
 
 _Document = TypeVar("_Document", StoredTransfers, StoredStackTransfers)
 

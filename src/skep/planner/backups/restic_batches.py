@@ -18,8 +18,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 
-from skep.model.logs import LogLine
-from skep.model.restic import BatchPlace
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import BatchPlace
 
 INCOMPLETE_CODE = 3
 """restic's exit code for a snapshot that lacks files. If they were only deleted meanwhile, the snapshot is good."""

@@ -15,16 +15,26 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.model import restic
-from skep.model.backup_sets import BackupSet, SetName
-from skep.model.engine import KILLED_CODE
+from skep.model.docker.engine import KILLED_CODE
+from skep.model.docker.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
 from skep.model.errors import shortened
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
-from skep.model.logs import LogLine
-from skep.model.restic import Cause, Done, JobFailure, JobState, Order, Outcome, Repository, Snapshot, SnapshotKind
-from skep.model.runs import RunFailure, RunState, Verdict
-from skep.model.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
-from skep.model.swarm_errors import NODE_DIED_CODE, STOPPED_CODE, is_missing_volume
+from skep.model.logs.logs import LogLine
+from skep.model.restic import restic
+from skep.model.restic.backup_sets import BackupSet, SetName
+from skep.model.restic.restic import (
+    Cause,
+    Done,
+    JobFailure,
+    JobState,
+    Order,
+    Outcome,
+    Repository,
+    Snapshot,
+    SnapshotKind,
+)
+from skep.model.restic.s3_addresses import S3_FORM, may_have_bucket_as_server, may_have_bucket_in_server
+from skep.model.runs.runs import RunFailure, RunState, Verdict
 from skep.planner.backups.restic_batches import INCOMPLETE_CODE
 from skep.planner.backups.restic_requests import (
     DISK_FULL_CODE,

@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import assert_never
 
-from skep.model import restic
+from skep.model.docker.swarm_errors import MUST_EXIST
 from skep.model.json import Json, JsonObject
 from skep.model.placeholders import literal
-from skep.model.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
-from skep.model.swarm_errors import MUST_EXIST
+from skep.model.restic import restic
+from skep.model.restic.restic import CACHE_VOLUME, Order, Repository, SnapshotKind
 from skep.planner.backups import job_keys
 from skep.planner.backups.restic_batches import BATCH_SCRIPT, SLOTS_MAX, BatchEntry, batch_arguments
 from skep.planner.backups.restic_reads import READ_FOLDER, SHORT_READS, SPACE_DIVISOR

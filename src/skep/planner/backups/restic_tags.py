@@ -17,14 +17,14 @@ from datetime import UTC, datetime
 from operator import attrgetter
 from urllib.parse import parse_qsl, urlencode
 
-from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
-from skep.model.build_record import PATTERNS, parse_record
-from skep.model.database_images import server_in, writer_of
+from skep.model.builds.build_record import PATTERNS, parse_record
+from skep.model.builds.saved_builds import SavedBuild, SavedRelease
+from skep.model.builds.stack_records import NamedRecord
+from skep.model.databases.database_images import server_in, writer_of
 from skep.model.errors import InvalidError
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at
-from skep.model.restic import Backup, Listing, Order, Snapshot, SnapshotKind
-from skep.model.saved_builds import SavedBuild, SavedRelease
-from skep.model.stack_records import NamedRecord
+from skep.model.restic.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.restic.restic import Backup, Listing, Order, Snapshot, SnapshotKind
 
 FORMAT = "1"
 

@@ -14,9 +14,9 @@ from datetime import UTC, datetime
 from typing import TypeVar
 
 from skep.model.backup_policy import MANUAL_DAYS, Keep, utc_day
-from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.durations import time_text
-from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet, SetReason
+from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
 from skep.planner.backups.clocks import is_future
 from skep.planner.backups.reports import ID_SHOWN
 

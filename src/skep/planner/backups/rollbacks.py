@@ -13,7 +13,7 @@ from dataclasses import replace
 from skep.model.backup_policy import BackupPolicy
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import ServiceOptions
-from skep.model.volumes import backup_policies, kept_volumes
+from skep.model.volumes.volumes import backup_policies, kept_volumes
 from skep.planner.render.stack_service import origin_of
 
 KEEPS_POLICY = (

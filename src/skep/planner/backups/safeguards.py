@@ -5,8 +5,8 @@ A check that returns text gives the reason why the transfer must fail or wait, a
 
 from collections.abc import Collection, Iterable, Sequence
 
-from skep.model.restic import Listing, SnapshotKind, Space
-from skep.model.transfers import StoredTransfer, TransferItem, TransferKind, TransferStep
+from skep.model.restic.restic import Listing, SnapshotKind, Space
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups.observation import TransferObservation, names_of, watched_nodes
 from skep.planner.backups.orders import BACKUPS, EXCLUSIVE, RESTORES
 from skep.planner.backups.reports import subject_of

@@ -7,12 +7,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
 
-from skep.model.builds import is_build
-from skep.model.overview import Attention, ProblemView, RootFault, Suspect
-from skep.model.restic import Cause, JobFailure, Listing
-from skep.model.saved_builds import BuildBackupRecord, SavedBuild
-from skep.model.sets import StackPartView, StackTransfer, StackTransferKind
+from skep.model.builds.builds import is_build
+from skep.model.builds.saved_builds import BuildBackupRecord, SavedBuild
+from skep.model.restic.restic import Cause, JobFailure, Listing
 from skep.model.spec import Kind
+from skep.model.stack_backups.stack_transfers import StackPartView, StackTransfer, StackTransferKind
+from skep.model.views.overview import Attention, ProblemView, RootFault, Suspect
 from skep.planner.backups.problems import LOCKED_S
 from skep.planner.backups.saved_releases import commits_of, last_release, surplus_releases
 from skep.planner.backups.upkeep import DAY_S, RETRY_MAX_S

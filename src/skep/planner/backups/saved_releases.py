@@ -5,11 +5,11 @@ A *release* here is a `SavedRelease`: the records of the builds that a deploy or
 
 from collections.abc import Collection, Iterable, Iterator
 
-from skep.model.builds import commit_label, readable
-from skep.model.durations import time_text
-from skep.model.restic import Listing
-from skep.model.saved_builds import SavedRelease
-from skep.model.stack_records import NamedRecord
+from skep.model.builds.builds import commit_label, readable
+from skep.model.builds.saved_builds import SavedRelease
+from skep.model.builds.stack_records import NamedRecord
+from skep.model.formats.durations import time_text
+from skep.model.restic.restic import Listing
 
 
 def releases_of(listing: Listing, cluster: str, stack: str) -> list[SavedRelease]:

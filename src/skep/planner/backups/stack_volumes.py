@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model import suggest
-from skep.model.durations import duration_text
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import RefusedError
-from skep.model.restic import JobFailure, Space
-from skep.model.sizes import size_text
-from skep.model.transfers import (
+from skep.model.formats.durations import duration_text
+from skep.model.formats.sizes import size_text
+from skep.model.restic.restic import JobFailure, Space
+from skep.model.volume_backups.transfers import (
     StackVolumesRequest,
     StoredTransfer,
     StoredTransfers,

@@ -10,7 +10,8 @@ remaining steps by the *way back*, which restores the earlier data and starts th
 "on the way back": a success never sets it. The transfer stays active until the way back has ended.
 
 An item's `fill` is the state of its copy on the target: "" while untouched, "partial" from before the first write, and
-finally "pinned" (the services use it) or "undone" (the saved data is back). `model/transfers.py` has the other fields.
+finally "pinned" (the services use it) or "undone" (the saved data is back). `model/volume_backups/transfers.py` has the
+other fields.
 
 Four rules keep the data, with the checks of `safeguards.py`:
 
@@ -27,10 +28,10 @@ import math
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from skep.model.durations import duration_text
-from skep.model.freezes import FreezeState
-from skep.model.swaps import SwapState
-from skep.model.transfers import (
+from skep.model.formats.durations import duration_text
+from skep.model.volume_backups.freezes import FreezeState
+from skep.model.volume_backups.swaps import SwapState
+from skep.model.volume_backups.transfers import (
     StoredTransfer,
     TransferItem,
     TransferKind,

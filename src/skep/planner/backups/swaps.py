@@ -15,10 +15,10 @@ A restore swaps either all its volumes or none. If a host has no login or no roo
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.restic import Cause, JobFailure, Space
-from skep.model.sizes import size_text
-from skep.model.swaps import ASIDE_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
-from skep.model.transfers import SAVING, StoredTransfer, TransferItem, TransferKind, TransferStep
+from skep.model.formats.sizes import size_text
+from skep.model.restic.restic import Cause, JobFailure, Space
+from skep.model.volume_backups.swaps import ASIDE_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
+from skep.model.volume_backups.transfers import SAVING, StoredTransfer, TransferItem, TransferKind, TransferStep
 from skep.planner.backups.orders import incoming_name, owner_of
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing

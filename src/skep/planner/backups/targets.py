@@ -3,10 +3,10 @@
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.engine import Node, Service, is_global
-from skep.model.runs import RUN_LABEL
+from skep.model.docker.engine import Node, Service, is_global
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import kept_volumes, local_volumes, volumes_on, with_volumes, without_pins
+from skep.model.volumes.volumes import kept_volumes, local_volumes, volumes_on, with_volumes, without_pins
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node

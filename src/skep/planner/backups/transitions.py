@@ -7,11 +7,11 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.durations import duration_text
-from skep.model.freezes import FreezeReport
-from skep.model.restic import Cause, JobState
-from skep.model.swaps import SwapReport
-from skep.model.transfers import (
+from skep.model.formats.durations import duration_text
+from skep.model.restic.restic import Cause, JobState
+from skep.model.volume_backups.freezes import FreezeReport
+from skep.model.volume_backups.swaps import SwapReport
+from skep.model.volume_backups.transfers import (
     SAVING,
     StoredJob,
     StoredTransfer,

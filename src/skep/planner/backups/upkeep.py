@@ -15,8 +15,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model.backup_policy import CoveredVolume, full_name
-from skep.model.backup_sets import BackupSet
-from skep.model.restic import (
+from skep.model.formats.timetable import next_due_s
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import (
     Cause,
     Check,
     JobFailure,
@@ -28,11 +29,10 @@ from skep.model.restic import (
     Prune,
     Repository,
 )
-from skep.model.sets import StackTransfer, StackTransferKind, StoredStackTransfers
+from skep.model.restic.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
 from skep.model.spec import Key, Kind
-from skep.model.timetable import next_due_s
-from skep.model.transfers import StoredTransfers, Transfer, TransferKind
-from skep.model.upkeep import Chore, DeclaredKeep, Setback, UpkeepRecord
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StoredStackTransfers
+from skep.model.volume_backups.transfers import StoredTransfers, Transfer, TransferKind
 from skep.planner.backups import job_keys
 from skep.planner.backups.clocks import is_future
 from skep.planner.backups.members import CoveredStack

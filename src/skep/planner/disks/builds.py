@@ -6,14 +6,14 @@ build a repository has.
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from skep.model.build_record import image_of
-from skep.model.build_views import KnownBuild
-from skep.model.builds import is_build
-from skep.model.cleaning import HeldImage, Keep, NeededImage
-from skep.model.engine import Container
-from skep.model.images import repository
-from skep.model.saved_builds import BuildBackupRecord
-from skep.model.sets import StackTransferKind, StackTransferRecord
+from skep.model.builds.build_record import image_of
+from skep.model.builds.build_views import KnownBuild
+from skep.model.builds.builds import is_build
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.disks.cleaning import HeldImage, Keep, NeededImage
+from skep.model.docker.engine import Container
+from skep.model.docker.images import repository
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRecord
 from skep.model.unsaved import KEPT_PREFIX
 from skep.planner.builds import newest_announced
 from skep.planner.render.container_spec import TASK_LABEL

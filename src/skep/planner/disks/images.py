@@ -10,12 +10,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.builds import is_build, readable
-from skep.model.cleaning import HeldImage, ImageView, Keep, NeededImage, NodeCleaningView
-from skep.model.engine import Container, Service
-from skep.model.images import build_of, is_id, normal, repository, unaliased
+from skep.model.builds.builds import is_build, readable
+from skep.model.disks.cleaning import HeldImage, ImageView, Keep, NeededImage, NodeCleaningView
+from skep.model.docker.engine import Container, Service
+from skep.model.docker.images import build_of, is_id, normal, repository, unaliased
+from skep.model.docker.lookups import RegistryError
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.lookups import RegistryError
 
 Answers = Mapping[str, str | RegistryError]
 """The digest that the registry has for each reference. It is empty if the registry has no such image."""

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from skep.model.cleaning import Keep, NodeCleaningView
-from skep.model.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse, NodeDisks
-from skep.model.doctor import NoReport, Obstacle
-from skep.model.overview import Attention, DiskSummary, ProblemView
-from skep.model.sizes import size_text
+from skep.model.disks.cleaning import Keep, NodeCleaningView
+from skep.model.disks.disks import CLEAN_PERCENT, FULL_PERCENT, DiskUse, NodeDisks
+from skep.model.doctor.doctor import NoReport, Obstacle
+from skep.model.formats.sizes import size_text
+from skep.model.views.overview import Attention, DiskSummary, ProblemView
 from skep.planner.explain.object_problems import listing
 
 Reading = NodeDisks | NoReport

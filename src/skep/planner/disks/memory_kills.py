@@ -6,8 +6,8 @@ A killed child leaves its container running, so only the kernel's count shows ev
 from collections.abc import Mapping
 from dataclasses import replace
 
-from skep.model.memory_kills import ClusterKills, KillCount, NodeKills
-from skep.model.overview import ProblemView
+from skep.model.disks.memory_kills import ClusterKills, KillCount, NodeKills
+from skep.model.views.overview import ProblemView
 
 KILLED = "KilledForMemory"
 

@@ -10,10 +10,10 @@
 from collections.abc import Sequence
 
 from skep.model import suggest
-from skep.model.cleaning import HeldImage
-from skep.model.disks import FULL_PERCENT, DiskUse
-from skep.model.images import repository
-from skep.model.sizes import size_text
+from skep.model.disks.cleaning import HeldImage
+from skep.model.disks.disks import FULL_PERCENT, DiskUse
+from skep.model.docker.images import repository
+from skep.model.formats.sizes import size_text
 
 GIB = 2**30
 

@@ -7,12 +7,12 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_network
 from urllib.parse import urlsplit
 
-from skep.model.doctor import Check, CheckResult, Finding, HostNetwork
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
+from skep.model.doctor.doctor import Check, CheckResult, Finding, HostNetwork
 from skep.model.json import list_at
-from skep.model.nodes import serves
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import pins_of
+from skep.model.swarm.nodes import serves
+from skep.model.volumes.volumes import pins_of
 from skep.planner.doctor.network_checks import Reports, public
 from skep.planner.explain.object_problems import listing
 from skep.planner.urls.proxies import proxies_of, proxy_services

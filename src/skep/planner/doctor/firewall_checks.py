@@ -3,13 +3,13 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.engine import Node
-from skep.model.firewall import GOSSIP_PORT, FirewallTable
-from skep.model.host_networks import own_addresses
-from skep.model.nodes import address_of
-from skep.model.overview import Attention, ProblemView
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.hosts.firewall import GOSSIP_PORT, FirewallTable
+from skep.model.hosts.host_networks import own_addresses
 from skep.model.suggest import INSTALL
+from skep.model.swarm.nodes import address_of
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.doctor.node_checks import on_node
 from skep.planner.explain.object_problems import listing
 

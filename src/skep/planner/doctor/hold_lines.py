@@ -4,9 +4,8 @@ import posixpath
 import re
 from dataclasses import dataclass, field
 
-from skep.model.databases import is_within
-from skep.model.json import JsonObject, list_at, value_at
-from skep.model.proxy_settings import (
+from skep.model.databases.databases import is_within
+from skep.model.domains.proxy_settings import (
     FILES_FLAG,
     FILES_FOLDER,
     OWN_NAMES_OPTION,
@@ -14,6 +13,7 @@ from skep.model.proxy_settings import (
     TRANSPORTS_CONFIG,
     TRANSPORTS_NAME,
 )
+from skep.model.json import JsonObject, list_at, value_at
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.stacks.objects import HASH_LENGTH
 from skep.planner.urls.proxy_abilities import (

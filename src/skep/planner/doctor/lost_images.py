@@ -3,10 +3,10 @@
 from collections import defaultdict
 from collections.abc import Collection, Mapping
 
-from skep.model.engine import WANTED_STATES
-from skep.model.gaps import Gap, GapKind
-from skep.model.images import build_of
-from skep.model.lookups import LookupFailure, RegistryError
+from skep.model.docker.engine import WANTED_STATES
+from skep.model.docker.images import build_of
+from skep.model.docker.lookups import LookupFailure, RegistryError
+from skep.model.stack_backups.gaps import Gap, GapKind
 from skep.planner.render.service_spec import image_of
 from skep.planner.volumes.sites import SwarmData
 

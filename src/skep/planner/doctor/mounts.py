@@ -6,7 +6,8 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 
-from skep.model.doctor import (
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import (
     AnonymousMount,
     Check,
     CheckResult,
@@ -16,9 +17,8 @@ from skep.model.doctor import (
     Obstacle,
     UploadFolder,
 )
-from skep.model.engine import Node
 from skep.model.json import JsonObject
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 from skep.planner.doctor.output import absence
 from skep.planner.doctor.requests import FIND_DATA, HOST_MOUNT, Target, host_job
 from skep.planner.unsaved import texts

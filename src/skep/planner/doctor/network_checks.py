@@ -7,12 +7,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_address
 
-from skep.model.doctor import Check, CheckResult, Finding, HostNetwork, NoReport, Obstacle
-from skep.model.engine import Node
-from skep.model.firewall import LASTING_RULES_ADVICE, iptables_command
-from skep.model.forwarding import Forwarding
-from skep.model.host_networks import own_addresses, ranges
-from skep.model.nodes import address_of
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding, HostNetwork, NoReport, Obstacle
+from skep.model.doctor.forwarding import Forwarding
+from skep.model.hosts.firewall import LASTING_RULES_ADVICE, iptables_command
+from skep.model.hosts.host_networks import own_addresses, ranges
+from skep.model.swarm.nodes import address_of
 from skep.planner.doctor.node_checks import on_node, unreported
 from skep.planner.doctor.subnets import Usage, is_ingress, subnets_of
 from skep.planner.explain.object_problems import listing

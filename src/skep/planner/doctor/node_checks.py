@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.disks import FULL_PERCENT
-from skep.model.doctor import Check, CheckResult, Finding, Ipvs, NodeReport, NoReport, Obstacle
-from skep.model.durations import age_text
-from skep.model.engine import Node
-from skep.model.sizes import size_text
+from skep.model.disks.disks import FULL_PERCENT
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding, Ipvs, NodeReport, NoReport, Obstacle
+from skep.model.formats.durations import age_text
+from skep.model.formats.sizes import size_text
 from skep.planner.explain.object_problems import listing
 
 DAY_S = 86_400

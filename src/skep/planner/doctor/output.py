@@ -7,16 +7,16 @@ from dataclasses import dataclass, replace
 
 from cryptography import x509
 
-from skep.model.disks import DiskUse, NodeDisks, disk_of_stat
-from skep.model.doctor import HostNetwork, Ipvs, NodeReport, NoReport, Obstacle, Validity
-from skep.model.engine import Node
-from skep.model.forwarding import read_forwarding
-from skep.model.host_networks import own_addresses, ranges, routed
-from skep.model.logs import SECOND_NS, LogLine
-from skep.model.memory_kills import KillCount
-from skep.model.nodes import availability_of
-from skep.model.runs import JobPart, RunState
-from skep.model.swarm_errors import is_failed_pull, is_out_of_space
+from skep.model.disks.disks import DiskUse, NodeDisks, disk_of_stat
+from skep.model.disks.memory_kills import KillCount
+from skep.model.docker.engine import Node
+from skep.model.docker.swarm_errors import is_failed_pull, is_out_of_space
+from skep.model.doctor.doctor import HostNetwork, Ipvs, NodeReport, NoReport, Obstacle, Validity
+from skep.model.doctor.forwarding import read_forwarding
+from skep.model.hosts.host_networks import own_addresses, ranges, routed
+from skep.model.logs.logs import SECOND_NS, LogLine
+from skep.model.runs.runs import JobPart, RunState
+from skep.model.swarm.nodes import availability_of
 from skep.planner.doctor.node_checks import CLOCK_WARNING_S
 from skep.planner.doctor.overlay import Reach
 

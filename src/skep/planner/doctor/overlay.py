@@ -8,11 +8,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.doctor import Check, CheckResult, Finding, NoReport
-from skep.model.encryption import is_encrypted
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding, NoReport
+from skep.model.doctor.encryption import is_encrypted
 from skep.model.json import object_at
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.doctor.node_checks import on_node, unreported
 from skep.planner.explain.object_problems import listing
 

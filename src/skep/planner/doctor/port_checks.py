@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.database_images import is_data_store
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.engine import Service
+from skep.model.databases.database_images import is_data_store
+from skep.model.docker.engine import Service
+from skep.model.doctor.doctor import Check, CheckResult, Finding
 from skep.model.json import list_at, value_at
-from skep.model.open_ports import forward_advice, open_ports, ports_text
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.open_ports import forward_advice, open_ports, ports_text
 from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.ports import CLOSING_ADVICE, OPEN, OPEN_DATABASE
 

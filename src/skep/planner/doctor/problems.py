@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.durations import duration_text
-from skep.model.engine import Node
-from skep.model.nodes import is_maintained
-from skep.model.overview import Attention, ProblemView
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.formats.durations import duration_text
+from skep.model.swarm.nodes import is_maintained
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 
 REASONS = {CheckResult.FAILED: "CheckupFailed", CheckResult.WARNING: "CheckupWarning"}

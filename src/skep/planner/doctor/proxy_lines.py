@@ -3,9 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.model.engine import Service
-from skep.model.json import JsonObject, list_at, object_at
-from skep.model.proxy_settings import (
+from skep.model.docker.engine import Service
+from skep.model.domains.proxy_settings import (
     FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
     FALLBACK_ROUTER,
@@ -20,7 +19,8 @@ from skep.model.proxy_settings import (
     label_lines,
     transports_lines,
 )
-from skep.model.routers import ENABLE_LABEL
+from skep.model.domains.routers import ENABLE_LABEL
+from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.doctor.hold_lines import HoldLines, missing_hold_lines
 from skep.planner.requests.counters import counts_requests

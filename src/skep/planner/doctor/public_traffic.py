@@ -2,15 +2,15 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.encryption import ENCRYPTED_OPTION, encrypted, is_encrypted
-from skep.model.engine import Node
-from skep.model.host_networks import own_addresses
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.doctor.encryption import ENCRYPTED_OPTION, encrypted, is_encrypted
+from skep.model.hosts.host_networks import own_addresses
 from skep.model.json import JsonObject, list_at, object_at
-from skep.model.nodes import address_of
-from skep.model.overview import Attention, ProblemView
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.model.suggest import INSTALL
+from skep.model.swarm.nodes import address_of
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.doctor.network_checks import public
 from skep.planner.doctor.subnets import Usage, subnets_of
 from skep.planner.explain.object_problems import listing

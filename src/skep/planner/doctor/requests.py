@@ -3,11 +3,11 @@
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.disks import STAT_FORMAT
-from skep.model.encryption import ENCRYPTED_OPTION
-from skep.model.engine import Node
-from skep.model.forwarding import READ_FORWARDING
-from skep.model.host_networks import LIST_ROUTES
+from skep.model.disks.disks import STAT_FORMAT
+from skep.model.docker.engine import Node
+from skep.model.doctor.encryption import ENCRYPTED_OPTION
+from skep.model.doctor.forwarding import READ_FORWARDING
+from skep.model.hosts.host_networks import LIST_ROUTES
 from skep.model.json import Json, JsonObject
 from skep.planner.doctor.overlay import MTU_OPTION, NetworkKind, offsets
 from skep.planner.render.service_spec import if_set

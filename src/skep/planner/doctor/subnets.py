@@ -9,11 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Network
 
-from skep.model.doctor import PROBE_LABEL, Check, CheckResult, Finding
-from skep.model.engine import ENDED_STATES, Node, Service, Task, is_global
+from skep.model.docker.engine import ENDED_STATES, Node, Service, Task, is_global
+from skep.model.doctor.doctor import PROBE_LABEL, Check, CheckResult, Finding
 from skep.model.json import JsonObject, list_at, number_at, value_at
 from skep.model.spec import WorkloadSpec
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.stacks.objects import references
 
 WARNING_PERCENT = 80

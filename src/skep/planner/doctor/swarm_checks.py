@@ -4,10 +4,10 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.engine import Node
-from skep.model.hosts import cuts_open_requests, loses_names
-from skep.model.nodes import serves
+from skep.model.docker.engine import Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.hosts.hosts import cuts_open_requests, loses_names
+from skep.model.swarm.nodes import serves
 from skep.planner.doctor.node_checks import on_node
 from skep.planner.explain.object_problems import listing
 from skep.planner.quorum import majority

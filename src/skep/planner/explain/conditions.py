@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from skep.model.lookups import LookupFailure
+from skep.model.docker.lookups import LookupFailure
 from skep.model.phrases import NAME_CONFLICT, UNCOUNTED, UNREADABLE
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Plan
 from skep.model.state import (

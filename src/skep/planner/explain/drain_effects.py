@@ -8,12 +8,12 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
-from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
+from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.json import list_at, number_at, object_at, value_at
-from skep.model.nodes import DrainMove
-from skep.model.runs import RUN_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.sandboxes import SANDBOX_LABEL
-from skep.model.service_drain import (
+from skep.model.swarm.nodes import DrainMove
+from skep.model.swarm.service_drain import (
     excluded_nodes,
     is_settled,
     is_updating,
@@ -21,10 +21,10 @@ from skep.model.service_drain import (
     should_move_first,
     written_mounts,
 )
-from skep.model.service_update import disturbs_others
-from skep.model.transfers import Reservation, wait_command
-from skep.model.views import DrainEffectView
-from skep.model.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
+from skep.model.swarm.service_update import disturbs_others
+from skep.model.views.views import DrainEffectView
+from skep.model.volume_backups.transfers import Reservation, wait_command
+from skep.model.volumes.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 

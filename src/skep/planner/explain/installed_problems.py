@@ -1,8 +1,8 @@
 """Words the problems of an installation's servers."""
 
-from skep.model.installed import ExpectedServers, ServerReply
-from skep.model.overview import Attention, NodeSummary, ProblemView
+from skep.model.installation.installed import ExpectedServers, ServerReply
 from skep.model.suggest import INSTALL
+from skep.model.views.overview import Attention, NodeSummary, ProblemView
 from skep.planner.explain.server_problems import SERVER
 
 INSTALL_S = 1800.0

@@ -5,8 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from skep.model.builds import BUILD_PREFIX
-from skep.model.nodes import is_node_label
+from skep.model.builds.builds import BUILD_PREFIX
 from skep.model.phrases import (
     CHANGE_OR_RETRY,
     FAILED_CALL,
@@ -23,7 +22,8 @@ from skep.model.phrases import (
 from skep.model.plan import Action, ActionKind, Cause, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import ActionFailure, ConditionType, Entry, Phase, Record
-from skep.model.views import FieldView, KeyView
+from skep.model.swarm.nodes import is_node_label
+from skep.model.views.views import FieldView, KeyView
 from skep.planner.render.service_spec import (
     LEFT_SO,
     RENEWED,

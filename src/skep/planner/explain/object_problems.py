@@ -10,13 +10,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, field, replace
 
 from skep.model import suggest
-from skep.model.overview import Attention, ProblemView, Remedy
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.plan import Cause, Note
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType, CrashHistory, VolumeTrouble
 from skep.model.suggest import SiteKind
-from skep.model.views import KeyView
+from skep.model.views.overview import Attention, ProblemView, Remedy
+from skep.model.views.views import KeyView
 from skep.planner.crashes import FREQUENT_CRASHES, crash_count
 from skep.planner.explain.reasons import (
     AT_ONCE,

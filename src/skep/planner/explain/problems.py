@@ -8,11 +8,11 @@ replicas there, and its group's repair. `Causes` does the merging: it takes each
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.nodes import DataDrain, Drain
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView, Remedy
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.state import Life, Role
 from skep.model.suggest import SiteKind
+from skep.model.swarm.nodes import DataDrain, Drain
+from skep.model.views.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView, Remedy
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep, Shortfall, listing, soonest
 from skep.planner.explain.reasons import ELSEWHERE, NEVER, TAKE_LEAD, advice_for, grace_s
 from skep.planner.explain.swarm_outage import SwarmOutage

@@ -8,9 +8,9 @@ placeholders, which `object_problems.py` fills from `model/suggest.py`.
 import math
 from dataclasses import dataclass, replace
 
-from skep.model.overview import Remedy
 from skep.model.plan import Cause
 from skep.model.suggest import SiteKind
+from skep.model.views.overview import Remedy
 from skep.planner.crashes import FREQUENT_CRASHES, QUIET_S
 
 AT_ONCE = 0.0

@@ -3,9 +3,9 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from skep.model.engine import NO_COMPUTE, WANTED_STATES, Compute, Node, Service, Task, platform, runs_on
+from skep.model.docker.engine import NO_COMPUTE, WANTED_STATES, Compute, Node, Service, Task, platform, runs_on
 from skep.model.json import list_at, number_at, object_at
-from skep.model.service_drain import excluded_nodes, with_nodes_allowed
+from skep.model.swarm.service_drain import excluded_nodes, with_nodes_allowed
 from skep.planner.render.constraints import is_open, node_meets
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 
 
 def second_names(formed: Mapping[str, str], declared: Mapping[str, str], used: Collection[str]) -> dict[str, str]:

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from skep.model.leadership import LeaseLosses
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 
 SERVER = "server"

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
-from skep.model.engine import NO_SWARM_ID, EngineInfo
+from skep.model.docker.engine import NO_SWARM_ID, EngineInfo
 from skep.model.errors import DeniedError, SkepError
 
 

@@ -7,10 +7,10 @@ If skep can hold the requests, a note only says that they wait. Otherwise it nam
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from skep.model.engine import is_global
+from skep.model.docker.engine import is_global
+from skep.model.domains.routers import WRITABLE_VOLUME, has_health_check, start_first_obstacle
 from skep.model.json import JsonObject, number_at, value_at
 from skep.model.remarks import Remark
-from skep.model.routers import WRITABLE_VOLUME, has_health_check, start_first_obstacle
 from skep.model.spec import StackSpec
 from skep.model.stack import StackService
 from skep.planner.explain.object_problems import listing

@@ -10,14 +10,14 @@ so that release gets no hold, and visitors see errors for some seconds. Such a r
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.domains import router_name, split_domain
-from skep.model.engine import constraints_of, is_global
-from skep.model.holds import is_carrier
+from skep.model.docker.engine import constraints_of, is_global
+from skep.model.domains.domains import router_name, split_domain
+from skep.model.domains.held_requests import is_carrier
+from skep.model.domains.routers import RANKS_ABOVE, has_health_check, router_labels
 from skep.model.json import JsonObject, number_at, object_at, value_at
-from skep.model.routers import RANKS_ABOVE, has_health_check, router_labels
 from skep.model.sandboxes import SANDBOX_LABEL
-from skep.model.service_update import replaces_tasks
 from skep.model.stack import ServiceOptions
+from skep.model.swarm.service_update import replaces_tasks
 from skep.planner.holds.routers import rules_of
 from skep.planner.render.service_spec import modes_differ
 from skep.planner.stacks.routes import Reachable, may_match, priority_of, reachable

@@ -10,9 +10,9 @@ is never sent, if two successors crash, or if the service has not answered for a
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import EXITED_STATES, WANTED_STATES, Task
-from skep.model.holds import BLACKOUT_MAX_S
-from skep.model.swarm_errors import is_start_race
+from skep.model.docker.engine import EXITED_STATES, WANTED_STATES, Task
+from skep.model.docker.swarm_errors import is_start_race
+from skep.model.domains.held_requests import BLACKOUT_MAX_S
 
 UNUSED_S = 45.0
 """A hold that was placed ahead of its release ends after this long, unless that release has stopped the service."""

@@ -9,11 +9,11 @@ Each of the hold's routers has the rule of one of `shop_web`'s, a priority that 
 
 from dataclasses import dataclass
 
-from skep.model.domains import PROXY_NETWORK, router_name
-from skep.model.holds import HOLD_HEADER, HOLD_LABEL, carrier_spec, hold_name, hold_router
+from skep.model.domains.domains import PROXY_NETWORK, router_name
+from skep.model.domains.held_requests import HOLD_HEADER, HOLD_LABEL, carrier_spec, hold_name, hold_router
+from skep.model.domains.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT
+from skep.model.domains.routers import router_labels, routers_of
 from skep.model.json import JsonObject, object_at
-from skep.model.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT
-from skep.model.routers import router_labels, routers_of
 from skep.model.stack import ServiceOptions
 from skep.planner.stacks.routes import priority_of, reachable
 

@@ -3,8 +3,8 @@
 from dataclasses import replace
 from enum import Enum, auto
 
-from skep.model.build_record import BuildRecord, Records
-from skep.model.stack_records import StackRecordsView, by_name, named
+from skep.model.builds.build_record import BuildRecord, Records
+from skep.model.builds.stack_records import StackRecordsView, by_name, named
 
 
 class Purpose(Enum):

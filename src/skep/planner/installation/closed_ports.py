@@ -9,10 +9,17 @@ from dataclasses import replace
 from ipaddress import ip_address
 from itertools import permutations
 
-from skep.model.encryption import ESP
-from skep.model.firewall import DATA_PORT, GOSSIP_PORT, LASTING_RULES_ADVICE, MANAGER_PORT, PEER_PORT, iptables_command
-from skep.model.host_obstacles import HostObstacles, HostPort
-from skep.model.installation import HostState, Membership
+from skep.model.doctor.encryption import ESP
+from skep.model.hosts.firewall import (
+    DATA_PORT,
+    GOSSIP_PORT,
+    LASTING_RULES_ADVICE,
+    MANAGER_PORT,
+    PEER_PORT,
+    iptables_command,
+)
+from skep.model.hosts.host_obstacles import HostObstacles, HostPort
+from skep.model.installation.installation import HostState, Membership
 from skep.planner.installation.firewall import data_paths
 from skep.planner.installation.input_rules import InputRules, Packet
 from skep.planner.installation.survey import InstallationSurvey, is_manager

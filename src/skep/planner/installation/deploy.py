@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from skep.model.installation import HostState
+from skep.model.installation.installation import HostState
 from skep.planner.installation.refusals import (
     about,
     foreign_servers,

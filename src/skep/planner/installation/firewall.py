@@ -8,8 +8,8 @@ tables, and gives running nodes their first. Those are saved only after a test o
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from skep.model.firewall import DATA_PORT, GOSSIP_PORT, TCP_PORTS, FirewallTable, merged
-from skep.model.installation import HostState, Membership, newest_last
+from skep.model.hosts.firewall import DATA_PORT, GOSSIP_PORT, TCP_PORTS, FirewallTable, merged
+from skep.model.installation.installation import HostState, Membership, newest_last
 from skep.planner.installation.survey import InstallationSurvey, Wanted
 
 

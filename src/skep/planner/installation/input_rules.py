@@ -9,8 +9,8 @@ from collections import defaultdict
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 
-from skep.model.encryption import ESP
-from skep.model.host_obstacles import HostPort
+from skep.model.doctor.encryption import ESP
+from skep.model.hosts.host_obstacles import HostPort
 
 _UFW_RULES = "ufw-user-input"
 """The chain with the user's rules. It exists only while ufw is active."""

@@ -8,9 +8,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.host_obstacles import HostObstacles, HostPort, Listener, setting_faults
-from skep.model.hosts import Install, loses_names
-from skep.model.installation import HostState, Membership
+from skep.model.hosts.host_obstacles import HostObstacles, HostPort, Listener, setting_faults
+from skep.model.hosts.hosts import Install, loses_names
+from skep.model.installation.installation import HostState, Membership
 from skep.model.spec import WorkloadSpec
 from skep.planner.installation.closed_ports import closed_port_refusals, new_traffic, unread_firewall_notes
 from skep.planner.installation.survey import InstallationSurvey

@@ -9,15 +9,15 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
+from skep.model.docker.images import is_of_tag
 from skep.model.errors import RefusedError
-from skep.model.images import is_of_tag
-from skep.model.rebuild import Fill
-from skep.model.restic import Listing, Snapshot, SnapshotKind
+from skep.model.formats.durations import time_text
+from skep.model.installation.rebuild import Fill
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
 from skep.model.spec import StackSpec, WorkloadSpec
-from skep.model.volumes import backup_policies, volumes_on, with_volumes
+from skep.model.volumes.volumes import backup_policies, volumes_on, with_volumes
 from skep.planner.backups.clocks import future_text, is_future
 from skep.planner.backups.database_files import SavedFiles, files_in_set, files_in_snapshot
 from skep.planner.backups.members import members_of, services_of

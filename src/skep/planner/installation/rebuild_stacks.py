@@ -9,12 +9,12 @@ import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet
-from skep.model.builds import readable
+from skep.model.builds.builds import readable
+from skep.model.docker.images import is_of_tag
 from skep.model.errors import RefusedError
-from skep.model.images import is_of_tag
-from skep.model.rebuild import Rebuild, RebuildImages
-from skep.model.restic import Listing
+from skep.model.installation.rebuild import Rebuild, RebuildImages
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Listing
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackService
 from skep.planner.backups.members import services_of

@@ -2,15 +2,15 @@
 
 from collections.abc import Collection, Iterator
 
-from skep.model.backup_sets import BackupSet
-from skep.model.builds import readable
-from skep.model.database_servers.record import ALL_ACCOUNTS
-from skep.model.databases import KNOWN_RECIPES
-from skep.model.durations import age_text, time_text
-from skep.model.images import is_of_tag
-from skep.model.rebuild import Fill
-from skep.model.restic import SnapshotKind
-from skep.model.sizes import size_text
+from skep.model.builds.builds import readable
+from skep.model.databases.databases import KNOWN_RECIPES
+from skep.model.databases.servers.record import ALL_ACCOUNTS
+from skep.model.docker.images import is_of_tag
+from skep.model.formats.durations import age_text, time_text
+from skep.model.formats.sizes import size_text
+from skep.model.installation.rebuild import Fill
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import SnapshotKind
 from skep.planner.backups.members import services_of
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.installation.rebuild import RebuildFacts, time_of, volume_snapshots

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.errors import RefusedError
-from skep.model.installation import HostState, Membership
+from skep.model.installation.installation import HostState, Membership
 from skep.planner.installation.refusals import about, split_refusal
 from skep.planner.installation.survey import addresses, is_manager, named
 from skep.planner.quorum import majority

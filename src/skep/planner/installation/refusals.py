@@ -6,8 +6,8 @@ The main ones are a second Swarm, a second or empty store, an old copy of the fo
 import re
 from collections.abc import Iterator, Sequence
 
-from skep.model.hosts import Install
-from skep.model.installation import Database, HostState, Membership, StoreKind
+from skep.model.hosts.hosts import Install
+from skep.model.installation.installation import Database, HostState, Membership, StoreKind
 from skep.planner.doctor.public_traffic import ACCEPT_PLAIN, RECIPE, exposed_addresses
 from skep.planner.installation.stamps import last_stamp, old_folder_refusal
 from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, is_split, named, platform_of

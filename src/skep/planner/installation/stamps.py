@@ -6,8 +6,8 @@ commit. `own` is the marker's stamp.
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.durations import time_text
-from skep.model.installation import Ancestry, HostState, Stamp
+from skep.model.formats.durations import time_text
+from skep.model.installation.installation import Ancestry, HostState, Stamp
 
 
 def last_stamp(own: Stamp, hosts: Sequence[HostState]) -> Stamp:

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from skep.model.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
-from skep.model.kept_logs import LogKeeper
+from skep.model.installation.installation import HostState, StoreKind, keys_of, logins_of, why_not_up
+from skep.model.logs.kept_logs import LogKeeper
 from skep.planner.installation.firewall import early_tables, to_open, to_tighten
 from skep.planner.installation.stamps import reached_stamp
 from skep.planner.installation.survey import InstallationSurvey, addresses, can_keep_logs, is_manager, store_of

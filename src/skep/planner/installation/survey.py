@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import permutations
 
-from skep.model.firewall import FirewallOptions
-from skep.model.host_platform import Platform
-from skep.model.hosts import Install
-from skep.model.installation import Ancestry, HostState, Membership, Setup, Stamp, StoreKind
-from skep.model.source import SourceOptions
+from skep.model.hosts.firewall import FirewallOptions
+from skep.model.hosts.host_platform import Platform
+from skep.model.hosts.hosts import Install
+from skep.model.installation.installation import Ancestry, HostState, Membership, Setup, Stamp, StoreKind
+from skep.model.source.source import SourceOptions
 
 KEEPER_PYTHON = (3, 8)
 

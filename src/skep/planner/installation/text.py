@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from itertools import groupby
 
-from skep.model.installation import HostState, Membership, why_not_up
+from skep.model.installation.installation import HostState, Membership, why_not_up
 from skep.planner.installation.firewall import wanted_table, widened
 from skep.planner.installation.refusals import about, dropped_settings, is_store_lost
 from skep.planner.installation.steps import Act, InstallPlan, InstallStep

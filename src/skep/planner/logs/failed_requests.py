@@ -5,9 +5,9 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from skep.model.holds import CLOSED_ROUTER_PREFIX, hold_router
+from skep.model.domains.held_requests import CLOSED_ROUTER_PREFIX, hold_router
+from skep.model.domains.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
 from skep.model.json import JsonObject, list_at, object_at
-from skep.model.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
 from skep.planner.urls.proxies import is_proxy_spec
 
 REQUEST_MARK = '"DownstreamStatus":5'

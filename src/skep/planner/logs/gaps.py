@@ -9,9 +9,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.durations import time_text
-from skep.model.kept_logs import GapCause, KeptGap, LogIndex
-from skep.model.logs import SECOND_NS, LogWarning
+from skep.model.formats.durations import time_text
+from skep.model.logs.kept_logs import GapCause, KeptGap, LogIndex
+from skep.model.logs.logs import SECOND_NS, LogWarning
 
 TASKS_KEPT = 5
 """Swarm's default for the number of tasks that it keeps of a replica."""

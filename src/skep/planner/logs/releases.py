@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
-from skep.model.builds import readable
-from skep.model.images import unaliased
-from skep.model.logs import LogRelease
+from skep.model.builds.builds import readable
+from skep.model.docker.images import unaliased
+from skep.model.logs.logs import LogRelease
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -6,15 +6,15 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
-from skep.model.doctor import PROBE_LABEL
-from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node, Service, is_global, is_job
+from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node, Service, is_global, is_job
+from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.json import number_at, value_at
 from skep.model.maintenance import NodeOutage
-from skep.model.nodes import Availability, availability_of, serves
-from skep.model.runs import RUN_LABEL
-from skep.model.service_drain import is_settled
-from skep.model.service_update import may_complete
-from skep.model.views import DrainEffectView
+from skep.model.runs.runs import RUN_LABEL
+from skep.model.swarm.nodes import Availability, availability_of, serves
+from skep.model.swarm.service_drain import is_settled
+from skep.model.swarm.service_update import may_complete
+from skep.model.views.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.quorum import majority
 from skep.planner.stacks.objects import references

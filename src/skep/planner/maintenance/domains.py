@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterator, Sequence
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
+from skep.model.domains.urls import DomainView, UrlState, UrlView
 from skep.model.json import list_at
 from skep.model.maintenance import DomainOutage, NodeOutage, Route
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.urls import DomainView, UrlState, UrlView
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.checks import is_finite_job
 from skep.planner.stacks.objects import references

@@ -4,12 +4,12 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.engine import Node, Task
-from skep.model.hosts import EngineVersions, HostBoot
+from skep.model.docker.engine import Node, Task
+from skep.model.domains.urls import UrlView
+from skep.model.hosts.hosts import EngineVersions, HostBoot
 from skep.model.maintenance import DomainOutage, NodeProgress, RoundNode, RoundPlan, RoundRequest
-from skep.model.nodes import is_maintained
-from skep.model.urls import UrlView
-from skep.model.views import DrainEffectView
+from skep.model.swarm.nodes import is_maintained
+from skep.model.views.views import DrainEffectView
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
 from skep.planner.maintenance.domains import domain_outages

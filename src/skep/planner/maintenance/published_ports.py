@@ -6,10 +6,10 @@ in a later turn, or when the replicas are spread. So a round remembers all ports
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from skep.model.engine import Service, Task
+from skep.model.docker.engine import Service, Task
 from skep.model.json import list_at, number_at, object_at
 from skep.model.maintenance import PublishedPort
-from skep.model.nodes import serves
+from skep.model.swarm.nodes import serves
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.checks import is_finite_job
 from skep.planner.volumes.sites import SwarmData

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from skep.model.durations import time_text
+from skep.model.formats.durations import time_text
 from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, RoundStep, StoredRound
-from skep.model.overview import Attention, ProblemView
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.holds import expects_crashes
 

@@ -3,11 +3,11 @@
 from collections import Counter
 from collections.abc import Collection, Iterator
 
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.json import list_at, number_at
 from skep.model.maintenance import Move
-from skep.model.service_drain import excluded_nodes, is_paced, is_settled, may_start_first, written_mounts
-from skep.model.service_update import may_complete, with_earlier_login
+from skep.model.swarm.service_drain import excluded_nodes, is_paced, is_settled, may_start_first, written_mounts
+from skep.model.swarm.service_update import may_complete, with_earlier_login
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance.checks import is_finite_job, short_services
 from skep.planner.render.constraints import is_open

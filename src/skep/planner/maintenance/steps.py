@@ -13,10 +13,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from skep.model.doctor import Check, CheckResult, Finding
-from skep.model.durations import duration_text
-from skep.model.engine import EngineInfo, Node
-from skep.model.hosts import CommandState, HostBoot, HostCommand
+from skep.model.docker.engine import EngineInfo, Node
+from skep.model.doctor.doctor import Check, CheckResult, Finding
+from skep.model.domains.urls import UrlState, UrlView
+from skep.model.formats.durations import duration_text
+from skep.model.hosts.hosts import CommandState, HostBoot, HostCommand
 from skep.model.maintenance import (
     Move,
     NodeOutage,
@@ -30,9 +31,8 @@ from skep.model.maintenance import (
     Turn,
     Visit,
 )
-from skep.model.nodes import drain_of, is_maintained, serves
-from skep.model.service_drain import excluded_nodes
-from skep.model.urls import UrlState, UrlView
+from skep.model.swarm.nodes import drain_of, is_maintained, serves
+from skep.model.swarm.service_drain import excluded_nodes
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance import checks, domains, published_ports, spreading
 from skep.planner.maintenance.checks import rank_of

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import Flag, auto
 
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.volumes import NO_DATA
+from skep.model.volumes.volumes import NO_DATA
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.urls.watch import labels_digest

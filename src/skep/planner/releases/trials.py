@@ -12,8 +12,8 @@ import math
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from skep.model.durations import duration_text
-from skep.model.urls import ANSWER_S, DomainView, UrlFault, UrlState
+from skep.model.domains.urls import ANSWER_S, DomainView, UrlFault, UrlState
+from skep.model.formats.durations import duration_text
 from skep.planner.releases.changes import Change
 from skep.planner.stacks.deploy import ServiceState, ServiceStatus, Trial
 from skep.planner.urls.advice import LISTEN_EVERYWHERE

@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.model.engine import Container, Volume
+from skep.model.docker.engine import Container, Volume
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 
 OWNER_LABEL = "skep.anonymous.of"

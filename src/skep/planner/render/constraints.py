@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 
-from skep.model.engine import Node, architecture
+from skep.model.docker.engine import Node, architecture
 from skep.model.spec import WorkloadSpec
 
 ENGINE_LABEL = "engine.labels."

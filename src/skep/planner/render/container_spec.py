@@ -4,15 +4,15 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.addresses import normal_address
-from skep.model.engine import ClusterKind, Container, EngineState, runs_on
+from skep.model.docker.engine import ClusterKind, Container, EngineState, runs_on
+from skep.model.formats.addresses import normal_address
 from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
 from skep.model.phrases import OUT_OF_MEMORY
 from skep.model.placeholders import OF_NODES, filled, go_template_fields
 from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
-from skep.model.spec_time import SPEC_TIME_LABEL, time_label
 from skep.model.stack import CREATED_SOURCES, NAMESPACE_LABEL
 from skep.model.state import Health, Life
+from skep.model.swarm.spec_time import SPEC_TIME_LABEL, time_label
 from skep.planner.render import data_mounts
 from skep.planner.render.constraints import ENGINE_LABEL, constraint_parts, is_met
 from skep.planner.render.docker_limits import version_refusal

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import FileRef, WorkloadSpec
-from skep.model.stack_objects import DataKind
+from skep.model.stacks.stack_objects import DataKind
 
 _DIRECTORIES: Mapping[DataKind, str] = {"config": "/", "secret": "/run/secrets"}
 """The base of relative targets, as on a Swarm."""

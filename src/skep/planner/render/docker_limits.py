@@ -8,8 +8,8 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from skep.model.cron_labels import ENABLE, TRUE
-from skep.model.engine import ClusterKind, EngineState
+from skep.model.docker.cron_labels import ENABLE, TRUE
+from skep.model.docker.engine import ClusterKind, EngineState
 from skep.model.errors import Fault
 from skep.model.placeholders import OF_NODES, placeholders_in, templated_fields
 from skep.model.spec import Mount, WorkloadSpec

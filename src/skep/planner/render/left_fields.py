@@ -5,11 +5,11 @@ skep neither repairs such a field nor resets it with a release, unless that rele
 
 from collections.abc import Collection
 
-from skep.model.cron_labels import ENABLE, PREFIX, TRUE
+from skep.model.docker.cron_labels import ENABLE, PREFIX, TRUE
 from skep.model.json import JsonObject, object_at, value_at
-from skep.model.service_update import replaces_tasks
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import LeftField
+from skep.model.swarm.service_update import replaces_tasks
 
 SCALED_TO_ZERO = "ScaledToZero"
 

@@ -14,11 +14,9 @@ from enum import IntEnum
 from operator import itemgetter
 
 from skep.model import placeholders
-from skep.model.addresses import normal_address
-from skep.model.engine import ARCHITECTURES, architecture
+from skep.model.docker.engine import ARCHITECTURES, architecture
+from skep.model.formats.addresses import normal_address
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
-from skep.model.service_roles import is_routed
-from skep.model.service_stop import SAFE_GRACE_S
 from skep.model.spec import (
     Dns,
     FileRef,
@@ -34,8 +32,10 @@ from skep.model.spec import (
     WorkloadSpec,
     share,
 )
-from skep.model.spec_time import time_label
 from skep.model.stack import ServiceOptions
+from skep.model.stacks.service_roles import is_routed
+from skep.model.swarm.service_stop import SAFE_GRACE_S
+from skep.model.swarm.spec_time import time_label
 from skep.planner.render.constraints import ARCHITECTURE_KEY, constraint_parts
 
 STATE_LABEL = "swarm.cluster.state"

@@ -8,19 +8,19 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.addresses import normal_address
-from skep.model.builds import readable
-from skep.model.engine import Node, PinnedImage, Service, is_global, is_job
+from skep.model.builds.builds import readable
+from skep.model.docker.engine import Node, PinnedImage, Service, is_global, is_job
+from skep.model.docker.images import is_of_tag, unaliased
 from skep.model.errors import BugError
-from skep.model.images import is_of_tag, unaliased
+from skep.model.formats.addresses import normal_address
 from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
-from skep.model.service_drain import UNDONE_LABEL, excluded_nodes, with_nodes_allowed
-from skep.model.service_stop import without_stop
-from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL, LeftField, StackOrigin
-from skep.model.views import FieldView
-from skep.model.volumes import without_pins
+from skep.model.swarm.service_drain import UNDONE_LABEL, excluded_nodes, with_nodes_allowed
+from skep.model.swarm.service_stop import without_stop
+from skep.model.swarm.service_update import LOGIN_LABELS
+from skep.model.views.views import FieldView
+from skep.model.volumes.volumes import without_pins
 from skep.planner.render.constraints import node_meets
 from skep.planner.render.left_fields import with_left
 from skep.planner.render.overrides import as_written

@@ -12,11 +12,11 @@ from http import HTTPStatus
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.samples import Sample
 
-from skep.model.holds import hold_router
+from skep.model.domains.held_requests import hold_router
+from skep.model.domains.proxy_settings import METRICS_ADDRESS
+from skep.model.domains.requests import SLOW_S
+from skep.model.domains.routers import login_routers
 from skep.model.json import JsonObject, list_at
-from skep.model.proxy_settings import METRICS_ADDRESS
-from skep.model.requests import SLOW_S
-from skep.model.routers import login_routers
 
 COUNTERS_COMMAND = ("wget", "-q", "-Y", "off", "-O", "-", f"http://{METRICS_ADDRESS}/metrics")
 """`-Y off` ignores the container's `http_proxy`, because BusyBox does not know `no_proxy`."""

@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Mapping
 
 from skep.model import suggest
-from skep.model.domain_history import Annotation
-from skep.model.durations import age_text, time_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.requests import RequestFailure, RequestsView
+from skep.model.domains.domain_history import Annotation
+from skep.model.domains.requests import RequestFailure, RequestsView
+from skep.model.formats.durations import age_text, time_text
 from skep.model.spec import WorkloadSpec
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.render.stack_service import origin_of
 from skep.planner.requests.traffic import HOUR_MINUTES, MINUTE_S, Traffic
 

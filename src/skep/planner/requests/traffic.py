@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 
-from skep.model.requests import FailedWrites, RequestFailure
-from skep.model.urls import DomainView, UrlState
+from skep.model.domains.requests import FailedWrites, RequestFailure
+from skep.model.domains.urls import DomainView, UrlState
 from skep.planner.requests.counters import NO_REQUESTS, Counts
 from skep.planner.urls.watch import Watch
 

@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 
+from skep.model.docker.tool_labels import inert_labels
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at, without
 from skep.model.placeholders import with_workload
-from skep.model.runs import JOB_LABEL, RUN_LABEL, StoredRun
+from skep.model.runs.runs import JOB_LABEL, RUN_LABEL, StoredRun
 from skep.model.spec import WorkloadSpec
-from skep.model.tool_labels import inert_labels
 from skep.planner.render.service_spec import CONTROLLER_LABEL, if_set
 
 _NO_CHECK: Json = {"Test": ["NONE"]}

@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count
 
-from skep.model.runs import TIMEOUT_S, Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
+from skep.model.runs.runs import TIMEOUT_S, Run, RunRequest, RunState, Stage, StoredRun, StoredRuns
 from skep.model.spec import WorkloadSpec
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import writer_of

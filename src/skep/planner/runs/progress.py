@@ -6,13 +6,9 @@ A *part* is one task or container of the job. A *verdict* is the outcome of a pa
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.model.durations import duration_text
-from skep.model.engine import WANTED_STATES, Container, Node, Service, Task
-from skep.model.images import unaliased
-from skep.model.json import number_at
-from skep.model.phrases import OUT_OF_MEMORY
-from skep.model.runs import JobPart, Run, RunFailure, RunState, Stage, StoredRun, Verdict
-from skep.model.swarm_errors import (
+from skep.model.docker.engine import WANTED_STATES, Container, Node, Service, Task
+from skep.model.docker.images import unaliased
+from skep.model.docker.swarm_errors import (
     NODE_DIED_CODE,
     START_ATTEMPTS,
     exit_code,
@@ -21,6 +17,10 @@ from skep.model.swarm_errors import (
     is_node_fault,
     is_start_race,
 )
+from skep.model.formats.durations import duration_text
+from skep.model.json import number_at
+from skep.model.phrases import OUT_OF_MEMORY
+from skep.model.runs.runs import JobPart, Run, RunFailure, RunState, Stage, StoredRun, Verdict
 
 START_S = 600.0
 """The longest wait for a cluster, a volume or a node. A run with a shorter timeout waits only that long."""

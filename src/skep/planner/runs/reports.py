@@ -6,11 +6,11 @@ A user's command may hold secrets, so none of these texts has it.
 from collections.abc import Iterable
 from dataclasses import replace
 
-from skep.model.durations import duration_text, time_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.runs import Run, RunFailure, RunHistory, RunState
-from skep.model.schedules import ScheduleStart
+from skep.model.formats.durations import duration_text, time_text
+from skep.model.runs.runs import Run, RunFailure, RunHistory, RunState
+from skep.model.runs.schedules import ScheduleStart
 from skep.model.spec import Key, Kind
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.overdue import Recurrence, overdue_s
 from skep.planner.runs.history import unresolved_failure
 from skep.planner.schedules import LATE_MAX_S

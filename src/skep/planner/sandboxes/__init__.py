@@ -4,6 +4,6 @@
 replacing each other, and has the risks of a removal and of a way out. `addresses.py` keeps their domains apart, and
 `fills.py` words the restore of an original's data.
 
-`specs/compose/sandboxes.py` reads the sandboxes that have a file, and `model/closing.py` closes all kinds.
+`specs/compose/sandboxes.py` reads the sandboxes that have a file, and `model/stacks/closing.py` closes all kinds.
 `controller/sandboxes/` observes and acts.
 """

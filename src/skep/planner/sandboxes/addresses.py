@@ -3,15 +3,15 @@
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
-from skep.model.container_variables import variables_of
-from skep.model.domains import split_domain
+from skep.model.docker.container_variables import variables_of
+from skep.model.domains.domains import split_domain
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, object_at
 from skep.model.remarks import Remark
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK
 from skep.model.spec import StackSpec
 from skep.model.stack import StackContents, StackService
-from skep.model.stack_objects import ClusterObject
+from skep.model.stacks.stack_objects import ClusterObject
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.domains import domain_path
 from skep.planner.stacks.routes import reachable

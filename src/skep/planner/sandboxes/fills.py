@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet
-from skep.model.builds import is_build
-from skep.model.databases import Database
+from skep.model.builds.builds import is_build
+from skep.model.databases.databases import Database
 from skep.model.remarks import Remark
+from skep.model.restic.backup_sets import BackupSet
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.backups.members import CoveredStack
 from skep.planner.explain.object_problems import listing

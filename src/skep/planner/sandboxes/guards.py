@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from skep.model import suggest
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.risks import Risk, RiskKind
 from skep.model.sandboxes import OUTSIDE_LABEL, SandboxKind
 from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.explain.object_problems import listing
 
 

@@ -10,19 +10,19 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.backup_sets import BackupSet
-from skep.model.builds import is_build
-from skep.model.closing import closed
-from skep.model.container_variables import variables_of, with_variables
-from skep.model.databases import SERVERS, Database
-from skep.model.durations import time_text
+from skep.model.builds.builds import is_build
+from skep.model.databases.databases import SERVERS, Database
+from skep.model.docker.container_variables import variables_of, with_variables
 from skep.model.errors import RefusedError
+from skep.model.formats.durations import time_text
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at, without
 from skep.model.remarks import Remark
+from skep.model.restic.backup_sets import BackupSet
 from skep.model.sandboxes import Sandbox
-from skep.model.sets import StackTransferKind, StackTransferPlanView
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, ServiceOptions, StackContents, StackService
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferPlanView
+from skep.model.stacks.closing import closed
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN

@@ -12,9 +12,9 @@ Users take an age as a promise, so it must never be too small:
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.sets import StackTransferRecord
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.unsaved import Find, FindState
-from skep.model.volume_views import BackupAge, StackBackupAges
+from skep.model.views.volume_views import BackupAge, StackBackupAges
 from skep.planner.backups.clocks import age_s
 from skep.planner.backups.members import Exclusion, Membership
 

@@ -4,13 +4,13 @@ import re
 from collections.abc import Sequence
 
 from skep.model.app_jobs import AppOrder, AppRole
-from skep.model.databases import KNOWN_RECIPES
-from skep.model.durations import duration_text
-from skep.model.engine import KILLED_CODE
-from skep.model.logs import LogLine
-from skep.model.restic import Cause, JobFailure, JobState, Space
-from skep.model.runs import JobPart, RunFailure, Verdict
-from skep.model.swarm_errors import is_missing_volume, is_out_of_space
+from skep.model.databases.databases import KNOWN_RECIPES
+from skep.model.docker.engine import KILLED_CODE
+from skep.model.docker.swarm_errors import is_missing_volume, is_out_of_space
+from skep.model.formats.durations import duration_text
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Cause, JobFailure, JobState, Space
+from skep.model.runs.runs import JobPart, RunFailure, Verdict
 from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FULL_CODE, LINK_CODE
 from skep.planner.sets.reports import MAY_FILL_DISK, space_text
 

@@ -12,14 +12,14 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from skep.model.app_jobs import AppOrder, AppRole
-from skep.model.container_variables import variables_of, with_variables
-from skep.model.databases import KNOWN_RECIPES, SERVERS, Database, port_of, server_of
-from skep.model.images import is_of_tag
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS, Database, port_of, server_of
+from skep.model.docker.container_variables import variables_of, with_variables
+from skep.model.docker.images import is_of_tag
+from skep.model.docker.swarm_errors import MUST_EXIST
 from skep.model.json import Json, JsonObject, list_at, map_strings, number_at, object_at, value_at
 from skep.model.placeholders import literal, with_workload
-from skep.model.restic import HELPER_LABEL
+from skep.model.restic.restic import HELPER_LABEL
 from skep.model.stack import KEEPALIVE, ServiceOptions
-from skep.model.swarm_errors import MUST_EXIST
 from skep.planner.render.service_spec import NANOSECONDS, if_set, image_of
 from skep.planner.runs.copies import sealed
 from skep.planner.sets import recipes

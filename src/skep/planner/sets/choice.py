@@ -6,11 +6,11 @@ took it: a rebuilt cluster keeps its name, and gets a new origin.
 
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing, Snapshot
-from skep.model.sizes import size_text
+from skep.model.formats.durations import time_text
+from skep.model.formats.sizes import size_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Listing, Snapshot
 from skep.planner.backups.choices import CHOICES_SHOWN, choice_refusal
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.backups.reports import ID_SHOWN, last_scheduled_notes

@@ -5,14 +5,14 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from skep.model.backup_sets import BackupSet, Part
-from skep.model.builds import is_build, readable
-from skep.model.databases import KNOWN_RECIPES, SERVERS, server_of
-from skep.model.downloads import Download, DownloadRequest
-from skep.model.durations import time_text
+from skep.model.builds.builds import is_build, readable
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS, server_of
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
-from skep.model.restic import Listing
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import Listing
 from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack_backups.downloads import Download, DownloadRequest
 from skep.planner.backups.members import CoveredStack, unsuited
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.backups.restic_requests import path_of

@@ -7,9 +7,9 @@ missed, so the drill's lateness counts only from 04:30: that is its `turn_s`.
 A drill needs a backup to read. So its schedule begins with the first good backup, and not with the deploy.
 """
 
-from skep.model.schedules import ScheduleStart
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.transfers import TransferState
+from skep.model.runs.schedules import ScheduleStart
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 
 

@@ -12,10 +12,10 @@ stack has no dump, nothing is left to save: a frequent backup is then skipped, a
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from skep.model.durations import duration_text
 from skep.model.errors import RefusedError
-from skep.model.sets import StackStep, StackTransfer, StoredStackTransfer
-from skep.model.transfers import StoredTransfer, TransferKind, TransferState, TransferStep
+from skep.model.formats.durations import duration_text
+from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer, StoredStackTransfer
+from skep.model.volume_backups.transfers import StoredTransfer, TransferKind, TransferState, TransferStep
 from skep.planner.backups.stack_volumes import READ_BYTES_PER_S
 from skep.planner.explain.object_problems import listing
 

@@ -10,9 +10,9 @@ times are wall times.
 
 from collections.abc import Collection, Iterable
 
-from skep.model.durations import duration_text
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.transfers import StackVolumesPlan, StoredTransfer, TransferState, TransferStep
+from skep.model.formats.durations import duration_text
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.volume_backups.transfers import StackVolumesPlan, StoredTransfer, TransferState, TransferStep
 from skep.planner.backups.long_freezes import cause_text, remedy_text
 from skep.planner.sets.dumps_only import why_stopping
 

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from skep.model.durations import duration_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.formats.durations import duration_text
 from skep.model.spec import Kind
-from skep.model.transfers import TransferState
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.clocks import last_past_s
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.problems import suspects_of

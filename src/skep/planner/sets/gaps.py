@@ -9,15 +9,15 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.addresses import normal_address
-from skep.model.build_views import KnownBuild
-from skep.model.builds import commit_label, is_build, readable
-from skep.model.gaps import Gap, GapKind
-from skep.model.images import registry_host
-from skep.model.restic import Repository
-from skep.model.saved_builds import BuildBackupRecord
+from skep.model.builds.build_views import KnownBuild
+from skep.model.builds.builds import commit_label, is_build, readable
+from skep.model.builds.saved_builds import BuildBackupRecord
+from skep.model.docker.images import registry_host
+from skep.model.formats.addresses import normal_address
+from skep.model.restic.restic import Repository
 from skep.model.spec import Key, Kind, Mount, StackSpec, WorkloadSpec
-from skep.model.volumes import Pin, backup_policies, is_on_disk
+from skep.model.stack_backups.gaps import Gap, GapKind
+from skep.model.volumes.volumes import Pin, backup_policies, is_on_disk
 from skep.planner.backups.host_folders import is_path_with_data
 from skep.planner.backups.members import Exclusion, members_of, unsuited
 from skep.planner.builds import builds_in

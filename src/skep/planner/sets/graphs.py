@@ -15,13 +15,19 @@ write straight to that: a load *in place*.
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model import restic
 from skep.model.app_jobs import AppOrder, AppRole, scratch_name
-from skep.model.backup_sets import BackupSet, Part, SetName, SetReason
-from skep.model.restic import BatchPlace, Order
-from skep.model.sets import StackPartView, StackStep, StackTransferKind, StoredStackTransfer, StoredStep
+from skep.model.restic import restic
+from skep.model.restic.backup_sets import BackupSet, Part, SetName, SetReason
+from skep.model.restic.restic import BatchPlace, Order
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import ServiceOptions
+from skep.model.stack_backups.stack_transfers import (
+    StackPartView,
+    StackStep,
+    StackTransferKind,
+    StoredStackTransfer,
+    StoredStep,
+)
 from skep.planner.backups.records import mounted
 
 RESTIC_STEPS = (StackStep.FETCH, StackStep.INIT, StackStep.SAVE, StackStep.SEAL)

@@ -7,8 +7,8 @@ deploy's ordinary backup. Otherwise it ends as skipped, without an event, and so
 
 from dataclasses import replace
 
-from skep.model.durations import duration_text
-from skep.model.sets import StackStep, StackTransferRequest, StoredStackTransfer, StoredStep
+from skep.model.formats.durations import duration_text
+from skep.model.stack_backups.stack_transfers import StackStep, StackTransferRequest, StoredStackTransfer, StoredStep
 
 CLAIM_S = 5.0
 """A later deploy takes a new dump, because a restore would also lose the writes during its build."""

@@ -11,11 +11,17 @@ hold the accident that the user has fled from, so they are not chosen unasked.
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.restic import Listing
-from skep.model.sets import SavedDump, StackTransfer, StackTransferKind, StackTransferRecord, StackTransferRequest
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Listing
+from skep.model.stack_backups.stack_transfers import (
+    SavedDump,
+    StackTransfer,
+    StackTransferKind,
+    StackTransferRecord,
+    StackTransferRequest,
+)
 from skep.planner.backups.clocks import future_refusal, is_future
 from skep.planner.sets import newest
 from skep.planner.sets.choice import passed_over, sets_of, unusable_text

@@ -12,11 +12,11 @@ a user's request, and `planner/installation/rebuild.py` to a rebuild.
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupRef, BackupSet
-from skep.model.durations import time_text
-from skep.model.restic import Listing
-from skep.model.shrunk_dumps import has_shrunk
-from skep.model.sizes import size_text
+from skep.model.formats.durations import time_text
+from skep.model.formats.sizes import size_text
+from skep.model.restic.backup_sets import BackupRef, BackupSet
+from skep.model.restic.restic import Listing
+from skep.model.stack_backups.shrunk_dumps import has_shrunk
 from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.backups.retention import MANUAL_S
 from skep.planner.explain.object_problems import listing as listed

@@ -4,8 +4,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from hashlib import sha256
 
-from skep.model.copy_marks import marks_on
-from skep.model.images import unaliased
+from skep.model.docker.images import unaliased
+from skep.model.volumes.copy_marks import marks_on
 from skep.planner.backups.members import CoveredStack, Member
 from skep.planner.render.service_spec import image_of
 from skep.planner.volumes.sites import SwarmData

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.app_jobs import OWNER_LABEL
-from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import RefusedError
 from skep.model.json import object_at
-from skep.model.restic import HELPER_LABEL, Listing
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import HELPER_LABEL, Listing
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.backups.members import CoveredStack

@@ -11,16 +11,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.app_jobs import scratch_name
-from skep.model.backup_sets import BackupSet, Part, new_set_id
-from skep.model.builds import is_build, readable
-from skep.model.databases import KNOWN_RECIPES, SERVERS, Database
-from skep.model.durations import time_text
-from skep.model.engine import Node
+from skep.model.builds.builds import is_build, readable
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS, Database
+from skep.model.docker.engine import Node
+from skep.model.docker.images import same_image
 from skep.model.errors import RefusedError
-from skep.model.images import same_image
+from skep.model.formats.durations import time_text
 from skep.model.remarks import Remark, as_notes
-from skep.model.restic import JobFailure, Listing, Space
-from skep.model.sets import (
+from skep.model.restic.backup_sets import BackupSet, Part, new_set_id
+from skep.model.restic.restic import JobFailure, Listing, Space
+from skep.model.stack_backups.stack_transfers import (
     Proof,
     StackPartView,
     StackStep,
@@ -30,7 +30,7 @@ from skep.model.sets import (
     StackTransferRequest,
     StoredStackTransfer,
 )
-from skep.model.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
+from skep.model.volume_backups.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.host_folders import undecided_folders
 from skep.planner.backups.members import CoveredStack

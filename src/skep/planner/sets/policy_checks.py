@@ -9,15 +9,15 @@ from dataclasses import dataclass, replace
 
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import AUTO, StackPolicy
-from skep.model.builds import is_build
-from skep.model.databases import SERVERS, is_within
-from skep.model.durations import duration_text
+from skep.model.builds.builds import is_build
+from skep.model.databases.databases import SERVERS, is_within
 from skep.model.errors import Fault
+from skep.model.formats.durations import duration_text
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackContents
-from skep.model.transfers import TransferItem
-from skep.model.volumes import Pin, backup_policies
+from skep.model.volume_backups.transfers import TransferItem
+from skep.model.volumes.volumes import Pin, backup_policies
 from skep.planner.backups.database_files import file_notes
 from skep.planner.backups.dependency_order import graph_of, stopped_for
 from skep.planner.backups.freezes import NO_IMPLIED_STOP

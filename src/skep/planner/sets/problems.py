@@ -4,13 +4,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from skep.model.backup_policy import StackPolicy
-from skep.model.durations import time_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.schedules import ScheduleStart
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.formats.durations import time_text
+from skep.model.runs.schedules import ScheduleStart
 from skep.model.spec import Kind
-from skep.model.transfers import TransferState
-from skep.model.volume_views import StackBackupSummary, VolumeView
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.views.volume_views import StackBackupSummary, VolumeView
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.clocks import is_future, last_past_s
 from skep.planner.backups.freezes import NO_IMPLIED_STOP, is_implied
 from skep.planner.backups.members import CoveredStack

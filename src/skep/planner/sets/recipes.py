@@ -2,7 +2,7 @@
 
 They run like a user's commands, in the service's image under `COMMAND_SCRIPT`, and need only a POSIX shell and the
 server's clients. A stack stores none of them, so an upgrade of skep can fix them. The records in
-`model/database_servers/` have the scripts, and this module puts them together.
+`model/databases/servers/` have the scripts, and this module puts them together.
 
 A recipe that succeeds has two more results. Each line on its standard error is a warning; only the last ERROR_LINES are
 kept, so it writes one line for each kind. Its last act is a *report* on descriptor 6, which `read_report` understands.
@@ -15,10 +15,10 @@ import re
 from collections.abc import Callable, Sequence
 
 from skep.model.app_jobs import AppRole
-from skep.model.database_servers.record import SETTING
-from skep.model.databases import KNOWN_RECIPES, SERVERS, Contents, Database, server_of
-from skep.model.logs import LogLine
-from skep.model.restic import Done
+from skep.model.databases.databases import KNOWN_RECIPES, SERVERS, Contents, Database, server_of
+from skep.model.databases.servers.record import SETTING
+from skep.model.logs.logs import LogLine
+from skep.model.restic.restic import Done
 from skep.model.stack import ServiceOptions
 
 READY_S = 300

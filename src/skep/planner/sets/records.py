@@ -4,8 +4,8 @@ from collections import Counter
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.model.backup_sets import BackupSet
-from skep.model.sets import (
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.stack_backups.stack_transfers import (
     SavedDump,
     SetView,
     StackPartView,
@@ -17,7 +17,7 @@ from skep.model.sets import (
     StoredStackTransfer,
     StoredStackTransfers,
 )
-from skep.model.transfers import Reservation, TransferState
+from skep.model.volume_backups.transfers import Reservation, TransferState
 from skep.planner.backups.clocks import is_future
 from skep.planner.sets.shrunk_dumps import with_dump_sizes
 

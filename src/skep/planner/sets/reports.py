@@ -1,11 +1,17 @@
 """The words for a stack transfer: the sentences of its steps, and its events."""
 
 from skep.model import suggest
-from skep.model.databases import contents_text
-from skep.model.durations import duration_text, time_text
-from skep.model.sets import StackStep, StackTransfer, StackTransferKind, StoredStackTransfer, StoredStep
-from skep.model.sizes import size_text
-from skep.model.transfers import TransferState
+from skep.model.databases.databases import contents_text
+from skep.model.formats.durations import duration_text, time_text
+from skep.model.formats.sizes import size_text
+from skep.model.stack_backups.stack_transfers import (
+    StackStep,
+    StackTransfer,
+    StackTransferKind,
+    StoredStackTransfer,
+    StoredStep,
+)
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.reports import ID_SHOWN, subject_of
 from skep.planner.explain.object_problems import listing
 

@@ -14,10 +14,10 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.backup_policy import Keep, StackPolicy
-from skep.model.backup_sets import BackupSet, SetReason
-from skep.model.restic import Listing, Snapshot
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.transfers import TransferState
+from skep.model.restic.backup_sets import BackupSet, SetReason
+from skep.model.restic.restic import Listing, Snapshot
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.clocks import is_future
 from skep.planner.backups.retention import MANUAL_S, covered_by
 

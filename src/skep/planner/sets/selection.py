@@ -10,10 +10,10 @@ also a set that has lost the snapshot of the uploads.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.backup_sets import BackupSet, Part
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
-from skep.model.restic import Listing
-from skep.model.sets import StackTransferRequest
+from skep.model.restic.backup_sets import BackupSet, Part
+from skep.model.restic.restic import Listing
+from skep.model.stack_backups.stack_transfers import StackTransferRequest
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.records import mounted
 from skep.planner.backups.reports import ID_SHOWN

@@ -3,9 +3,9 @@
 import re
 from collections.abc import Collection, Sequence
 
-from skep.model.open_ports import PROXY_PORTS, open_ports
-from skep.model.restic import Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec
+from skep.model.stacks.open_ports import PROXY_PORTS, open_ports
 from skep.planner.sets.gaps import host_of, is_node
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared

@@ -11,19 +11,19 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from skep.model import suggest
-from skep.model.durations import time_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.sets import (
+from skep.model.formats.durations import time_text
+from skep.model.formats.sizes import size_text
+from skep.model.spec import Kind
+from skep.model.stack_backups.shrunk_dumps import DUMP_SHRUNK, DumpSizes, Shrinkage, SizedDump, has_shrunk
+from skep.model.stack_backups.stack_transfers import (
     StackPartView,
     StackTransfer,
     StackTransferKind,
     StoredStackTransfer,
     StoredStackTransfers,
 )
-from skep.model.shrunk_dumps import DUMP_SHRUNK, DumpSizes, Shrinkage, SizedDump, has_shrunk
-from skep.model.sizes import size_text
-from skep.model.spec import Kind
-from skep.model.transfers import TransferState
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.members import CoveredStack
 from skep.planner.backups.reports import ID_SHOWN
 

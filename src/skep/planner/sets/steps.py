@@ -18,9 +18,9 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.durations import duration_text
-from skep.model.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
-from skep.model.sets import (
+from skep.model.formats.durations import duration_text
+from skep.model.restic.restic import Cause, Done, JobFailure, JobState, Outcome, Snapshot
+from skep.model.stack_backups.stack_transfers import (
     Proof,
     StackStep,
     StackTransfer,
@@ -28,7 +28,7 @@ from skep.model.sets import (
     StoredStackTransfer,
     StoredStep,
 )
-from skep.model.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
 from skep.planner.backups import transitions
 from skep.planner.backups.marks import WENT_BACK
 from skep.planner.backups.reports import undo_commands

@@ -14,11 +14,11 @@ first, because an older one counts again if the later restores are undone.
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import Task
-from skep.model.images import same_image
-from skep.model.runs import Run, RunState
-from skep.model.transfers import StoredTransfer, TransferItem, TransferKind
-from skep.model.undone_jobs import JobMark, ReplacedData, RestoredBackup
+from skep.model.docker.engine import Task
+from skep.model.docker.images import same_image
+from skep.model.runs.runs import Run, RunState
+from skep.model.stack_backups.undone_jobs import JobMark, ReplacedData, RestoredBackup
+from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferKind
 from skep.planner.sets.records import KEPT
 
 ROLLED_BACK_JOB = "belongs to a release that was rolled back, and would repeat that release's changes to the data"

@@ -19,12 +19,12 @@ from typing import TypeVar
 from skep.model import suggest
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import AUTO, USUAL_KEEP, BackupPolicy, StackPolicy, usual_drill, usual_schedule
-from skep.model.overview import Attention, ProblemView
-from skep.model.restic import Listing, Repository
+from skep.model.restic.restic import Listing, Repository
 from skep.model.spec import Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackContents, StackService
 from skep.model.suggest import SiteKind
-from skep.model.volumes import Pin
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volumes.volumes import Pin
 from skep.planner.backups.members import members_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.sets.choice import dumps_of, sets_of

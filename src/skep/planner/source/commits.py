@@ -13,11 +13,11 @@ With `prune`, a stack that the commit lacks is removed. Two rules keep a mistake
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
 from skep.model.defaults import SWITCH_COMMAND
 from skep.model.errors import shortened
 from skep.model.folder import MARKER_FILE
-from skep.model.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
+from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError, CommitStack
+from skep.model.source.source import EARLIER_MAX, SourceRecord, StackSync, SyncState
 from skep.planner.source.progress import (
     ABSENT,
     BUSY,

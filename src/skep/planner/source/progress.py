@@ -8,12 +8,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 
-from skep.model.delivery import DeliveryView
-from skep.model.durations import duration_text
+from skep.model.domains.urls import ANSWER_S
 from skep.model.errors import shortened
-from skep.model.source import IMAGE_WAIT_S, StackSync, SyncState
+from skep.model.formats.durations import duration_text
+from skep.model.source.source import IMAGE_WAIT_S, StackSync, SyncState
 from skep.model.spec import StackSpec
-from skep.model.urls import ANSWER_S
+from skep.model.stacks.delivery import DeliveryView
 from skep.planner.stacks.delivery import Verdict, awaited_first, judge, needs_of, waves
 
 DETAIL_MAX = 1000

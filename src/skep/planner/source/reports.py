@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from skep.model.commit import CommitInfo
-from skep.model.overview import Attention, ProblemView
-from skep.model.source import IMAGE_WAIT_S, SourceRecord, SourceState, StackSync, SyncState
+from skep.model.source.commit import CommitInfo
+from skep.model.source.source import IMAGE_WAIT_S, SourceRecord, SourceState, StackSync, SyncState
 from skep.model.suggest import INSTALL
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.messages import EventText
 from skep.planner.explain.object_problems import listing
 from skep.planner.source.progress import BUSY, is_refused

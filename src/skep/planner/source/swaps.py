@@ -11,9 +11,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from skep.model.remarks import Severity
-from skep.model.risks import RiskKind, Road
-from skep.model.source import SourceRecord, SyncState
-from skep.model.volumes import VolumeSwap
+from skep.model.source.source import SourceRecord, SyncState
+from skep.model.stacks.risks import RiskKind, Road
+from skep.model.volumes.volumes import VolumeSwap
 from skep.planner.source.progress import Blocked, Obstacle, StackStates, Syncs, is_refused, moved
 from skep.planner.stacks.risks import SEVERITIES, Acceptance
 from skep.planner.volumes.swaps import (

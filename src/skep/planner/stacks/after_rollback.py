@@ -11,11 +11,11 @@ from dataclasses import replace
 from http import HTTPStatus
 
 from skep.model import suggest
-from skep.model.durations import time_text
-from skep.model.overview import ProblemView, RootFault, ServiceSummary, Suspect
+from skep.model.domains.urls import UrlState
+from skep.model.formats.durations import time_text
 from skep.model.spec import Kind
 from skep.model.state import Deploy, Revision
-from skep.model.urls import UrlState
+from skep.model.views.overview import ProblemView, RootFault, ServiceSummary, Suspect
 from skep.planner.stacks.before_release import restore_command
 
 _NOTICES = frozenset({"DataNotRolledBack", "DataMayBeMigrated"})

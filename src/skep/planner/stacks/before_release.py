@@ -14,16 +14,21 @@ from itertools import takewhile
 
 from skep.model import suggest
 from skep.model.backup_policy import AUTO, StackPolicy
-from skep.model.durations import time_text
+from skep.model.formats.durations import time_text
 from skep.model.remarks import Remark
-from skep.model.service_roles import is_one_shot
-from skep.model.sets import StackTransfer, StackTransferKind, StackTransferRecord, StackTransferRequest
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents, StackService
+from skep.model.stack_backups.stack_transfers import (
+    StackTransfer,
+    StackTransferKind,
+    StackTransferRecord,
+    StackTransferRequest,
+)
+from skep.model.stacks.service_roles import is_one_shot
 from skep.model.state import Deploy, Revision
 from skep.model.suggest import SiteKind
-from skep.model.transfers import TransferState
-from skep.model.views import ServicePlanView
+from skep.model.views.views import ServicePlanView
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.dependency_order import Graph, stopped_for
 from skep.planner.backups.members import Member
 

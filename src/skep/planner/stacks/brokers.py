@@ -7,11 +7,11 @@ container would start empty, beside the old queues.
 import posixpath
 from collections.abc import Iterator, Sequence
 
-from skep.model.databases import is_within
-from skep.model.engine import Service, Task
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Service, Task
 from skep.model.json import JsonObject, value_at
-from skep.model.risks import Risk, RiskKind
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 
 NEW_HOSTNAME = "skep-broker"
 """The name of a new broker. It is the same in every stack, so that a backup fits any. Never change it."""

@@ -12,12 +12,12 @@ A path stays closed after its service has given it up, until some service asks f
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.domains import has_path, router_mark
-from skep.model.holds import CLOSED_LABEL, CLOSED_NAME, CLOSED_ROUTER_PREFIX, carrier_spec, is_carrier
+from skep.model.domains.domains import has_path, router_mark
+from skep.model.domains.held_requests import CLOSED_LABEL, CLOSED_NAME, CLOSED_ROUTER_PREFIX, carrier_spec, is_carrier
+from skep.model.domains.proxy_settings import unavailable_labels
+from skep.model.domains.routers import RANKS_ABOVE, is_login_router
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.proxy_settings import unavailable_labels
 from skep.model.remarks import Remark
-from skep.model.routers import RANKS_ABOVE, is_login_router
 from skep.planner.stacks.routes import Definition, Reachable, Route, may_match, priority_of, reachable, routes_in
 from skep.planner.urls.proxies import is_proxy_spec
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import Fault
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Life

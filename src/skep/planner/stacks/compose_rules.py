@@ -8,8 +8,8 @@ keeps the one with which it was created.
 
 from collections.abc import Iterable
 
-from skep.model.risks import Risk, RiskKind, Road
 from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind, Road
 
 
 def changes_rules(stack: StackSpec, running: Iterable[WorkloadSpec]) -> bool:

@@ -9,7 +9,7 @@ import posixpath
 import re
 from collections.abc import Mapping
 
-from skep.model.database_images import server_in
+from skep.model.databases.database_images import server_in
 from skep.model.spec import WorkloadSpec
 from skep.planner.stacks.deploy import StackFacts, is_steady
 from skep.planner.volumes.databases import possible_database_volumes

@@ -7,8 +7,8 @@ stack that declares a network, config or secret which others use.
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 
-from skep.model.delivery import DeliveryView
 from skep.model.spec import StackSpec
+from skep.model.stacks.delivery import DeliveryView
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.stacks.deploy import STACK_REMOVED
 from skep.planner.stacks.objects import declared, external

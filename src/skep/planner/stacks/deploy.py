@@ -12,7 +12,7 @@ from skep.model.lifecycle import Stop
 from skep.model.phrases import NOT_UNDONE, SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView, ObjectPlanView
+from skep.model.views.views import KeyView, ObjectPlanView
 from skep.planner.explain.messages import (
     CHECK_FAILED,
     CHECK_FAILING,

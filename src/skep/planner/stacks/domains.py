@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.domains import (
+from skep.model.domains.domains import (
     LAN_CERTIFICATE,
     MERGE_ADVICE,
     PROXY_NETWORK,
@@ -12,14 +12,14 @@ from skep.model.domains import (
     is_lan_name,
     split_domain,
 )
+from skep.model.domains.passwords import PORT_BESIDE_PASSWORD
+from skep.model.domains.routers import implied_labels, password_label, router_labels
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.passwords import PORT_BESIDE_PASSWORD
 from skep.model.remarks import Remark
-from skep.model.routers import implied_labels, password_label, router_labels
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.stack import ServiceOptions, StackService
-from skep.model.views import FieldView
+from skep.model.views.views import FieldView
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.routes import Definition, Reachable, reachable
 

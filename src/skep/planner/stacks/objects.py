@@ -12,13 +12,13 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
-from skep.model.addresses import normal_address
-from skep.model.domains import PROXY_NETWORK
+from skep.model.domains.domains import PROXY_NETWORK
+from skep.model.formats.addresses import normal_address
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import Spec, StackSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
-from skep.model.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef
-from skep.model.views import FieldView, ObjectPlanView
+from skep.model.stacks.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef
+from skep.model.views.views import FieldView, ObjectPlanView
 from skep.planner.stacks.compose_projects import PROJECT_LABEL, stop_advice
 
 NAME_MAX = 64

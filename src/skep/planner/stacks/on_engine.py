@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, object_at
 from skep.model.spec import Port, Restart, StackSpec, WorkloadSpec

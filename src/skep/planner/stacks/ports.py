@@ -2,10 +2,13 @@
 
 from collections.abc import Iterable
 
-from skep.model.database_images import is_data_store
-from skep.model.domains import LOST_ROUTES, PROXY_NETWORK
+from skep.model.databases.database_images import is_data_store
+from skep.model.domains.domains import LOST_ROUTES, PROXY_NETWORK
 from skep.model.json import list_at, number_at
-from skep.model.open_ports import (
+from skep.model.remarks import Remark
+from skep.model.spec import StackSpec
+from skep.model.stack import StackOrigin, StackService
+from skep.model.stacks.open_ports import (
     PROXY_PORTS,
     OpenPort,
     forward_advice,
@@ -14,9 +17,6 @@ from skep.model.open_ports import (
     ports_text,
     shadowed_ports,
 )
-from skep.model.remarks import Remark
-from skep.model.spec import StackSpec
-from skep.model.stack import StackOrigin, StackService
 from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.objects import declared
 

@@ -1,19 +1,19 @@
 """Refuses the private ports that a deploy would open on a Swarm, and reports those that are open already.
 
-`model/private_ports.py` says which ports are private.
+`model/stacks/private_ports.py` says which ports are private.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import groupby
 
 from skep.model import suggest
-from skep.model.domains import PROXY_NETWORK
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.errors import Fault
-from skep.model.open_ports import OpenPort, forward_advice, ports_text
-from skep.model.overview import Attention, ProblemView
-from skep.model.private_ports import Privacy, PrivatePort, private_ports
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.stack import StackContents
+from skep.model.stacks.open_ports import OpenPort, forward_advice, ports_text
+from skep.model.stacks.private_ports import Privacy, PrivatePort, private_ports
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.stacks.objects import declared
 
 _HARMS = {

@@ -11,10 +11,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from skep.model.domains import split_domain
+from skep.model.domains.domains import split_domain
+from skep.model.domains.urls import UrlFault, UrlState
 from skep.model.errors import Fault
 from skep.model.stack import ServiceOptions, StackService
-from skep.model.urls import UrlFault, UrlState
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.domains import domain_path
 from skep.planner.urls.reports import Watched

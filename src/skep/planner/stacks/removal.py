@@ -4,10 +4,10 @@ from collections.abc import Iterator, Sequence
 
 from skep.model import suggest
 from skep.model.folder import STACKS
-from skep.model.sets import StackTransferRecord
 from skep.model.spec import WorkloadSpec
+from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.suggest import SiteKind
-from skep.model.transfers import TransferState
+from skep.model.volume_backups.transfers import TransferState
 from skep.planner.backups.records import mounted
 
 

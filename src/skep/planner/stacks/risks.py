@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from skep.model import suggest
 from skep.model.errors import Fault, RefusedError
 from skep.model.remarks import Remark, Severity
-from skep.model.risks import Risk, RiskKind, Road
+from skep.model.stacks.risks import Risk, RiskKind, Road
 from skep.model.suggest import SiteKind
 from skep.model.unsaved import Settlement
 

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from skep.model.domains import split_domain
+from skep.model.domains.domains import split_domain
+from skep.model.domains.routers import ENABLE_LABEL
 from skep.model.json import JsonObject, list_at, object_at, value_at
-from skep.model.routers import ENABLE_LABEL
 from skep.model.spec import StackSpec
 from skep.model.stack import NAMESPACE_LABEL
 

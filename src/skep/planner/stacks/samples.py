@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 
-from skep.model.doctor import Check, CheckResult, Finding
+from skep.model.doctor.doctor import Check, CheckResult, Finding
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
 

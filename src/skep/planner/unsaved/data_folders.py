@@ -15,10 +15,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import chain, count
 
-from skep.model.database_images import is_database_server
-from skep.model.databases import is_within
-from skep.model.doctor import ContainerFiles, DatabaseFile
-from skep.model.images import unaliased
+from skep.model.databases.database_images import is_database_server
+from skep.model.databases.databases import is_within
+from skep.model.docker.images import unaliased
+from skep.model.doctor.doctor import ContainerFiles, DatabaseFile
 from skep.model.json import list_at
 from skep.model.spec import WorkloadSpec
 from skep.model.unsaved import DataFolder, Find

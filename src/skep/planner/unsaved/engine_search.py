@@ -7,9 +7,9 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from skep.model.databases import is_within
-from skep.model.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
-from skep.model.engine import Container
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Container
+from skep.model.doctor.doctor import AnonymousMount, ContainerFiles, DatabaseFile, UploadFolder
 from skep.model.unsaved import ListedFile, Listing
 from skep.planner.render.anonymous_volumes import is_named_by_docker
 from skep.planner.unsaved.data_folders import (

@@ -9,17 +9,17 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.databases import is_within
-from skep.model.durations import age_text
-from skep.model.engine import Container, Node, Service
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Container, Node, Service
+from skep.model.formats.durations import age_text
 from skep.model.json import JsonObject, list_at, object_at
-from skep.model.risks import Risk, RiskKind
-from skep.model.service_drain import UNDONE_LABEL
-from skep.model.service_stop import with_bar
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import VolumeTrouble
+from skep.model.swarm.service_drain import UNDONE_LABEL
+from skep.model.swarm.service_stop import with_bar
 from skep.model.unsaved import NO_FILL, DataFolder, Fill, FillMount, FillPart, FillState, Find, ListedFile, Listing
-from skep.model.volumes import is_local, local_volumes, mount_of, volumes_on
+from skep.model.volumes.volumes import is_local, local_volumes, mount_of, volumes_on
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.anonymous_volumes import clean_path, is_named_by_docker
 from skep.planner.render.constraints import is_open

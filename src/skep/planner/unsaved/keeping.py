@@ -7,7 +7,7 @@ renaming it. That costs no space, but holds its image and its volumes.
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from skep.model.engine import EXITED_STATES, Task
+from skep.model.docker.engine import EXITED_STATES, Task
 from skep.model.spec import WorkloadSpec
 from skep.model.unsaved import Fill, Find, FindState
 from skep.planner.render.anonymous_volumes import clean_path

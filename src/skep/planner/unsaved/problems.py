@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from skep.model.overview import Attention, ProblemView
 from skep.model.unsaved import Find, FindState
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 from skep.planner.unsaved import texts
 from skep.planner.unsaved.keeping import KEPT_MAX

@@ -3,11 +3,11 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.doctor import ContainerFiles, NoReport
-from skep.model.risks import Risk, RiskKind
+from skep.model.doctor.doctor import ContainerFiles, NoReport
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.unsaved import DataFolder, Fill, Find, FindState
-from skep.model.views import DrainEffectView
+from skep.model.views.views import DrainEffectView
 from skep.planner.unsaved import texts
 from skep.planner.unsaved.data_folders import find_of, may_lose, takes
 from skep.planner.volumes.live_containers import LiveContainer, is_guarded, is_listed

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.risks import Risk, RiskKind
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.unsaved import Fill, FillState, Find, FindState, Settlement, UnsavedRecord
 from skep.planner.unsaved.fills import is_mounted
 from skep.planner.unsaved.reports import MountReport

@@ -6,8 +6,8 @@ An advice never names its domain, so that equal ones can be shown once.
 from http import HTTPStatus
 
 from skep.model import suggest
-from skep.model.domains import is_lan_name
-from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
+from skep.model.domains.domains import is_lan_name
+from skep.model.domains.urls import UrlCheck, UrlFault, UrlReply, UrlState
 from skep.planner.urls.certificates import CertificateSource
 from skep.planner.urls.proxies import Proxy
 from skep.planner.urls.targets import ProxyReply, Result

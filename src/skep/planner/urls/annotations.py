@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Iterator
 
-from skep.model.domain_history import Annotation, AnnotationKind
-from skep.model.sets import StackTransfer, StackTransferKind
+from skep.model.domains.domain_history import Annotation, AnnotationKind
+from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
 from skep.model.state import Deploy, Revision
-from skep.model.transfers import Transfer, TransferKind, TransferState
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferState
 
 _NEVER_STARTED = (TransferState.MISSED, TransferState.SKIPPED)
 

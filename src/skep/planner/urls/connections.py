@@ -7,8 +7,8 @@
 from dataclasses import replace
 from http import HTTPStatus
 
+from skep.model.domains.urls import UrlReply
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlReply
 from skep.planner.urls.targets import Result
 
 _OPEN = "open"

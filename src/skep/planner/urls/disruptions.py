@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from skep.model.domains import PROXY_NETWORK
-from skep.model.overview import ProblemView, RootFault, Suspect
+from skep.model.domains.domains import PROXY_NETWORK
+from skep.model.domains.urls import UrlState
 from skep.model.spec import WorkloadSpec
-from skep.model.urls import UrlState
-from skep.model.views import KeyView
+from skep.model.views.overview import ProblemView, RootFault, Suspect
+from skep.model.views.views import KeyView
 from skep.planner.explain.messages import CHECK_FAILED, CHECK_FAILING, PULLING, halt_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.urls.advice import pull_advice, replica_advice

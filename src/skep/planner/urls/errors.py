@@ -6,7 +6,7 @@ The times stay in the leader's memory. A history gets only the result, so errors
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from skep.model.urls import UrlFault
+from skep.model.domains.urls import UrlFault
 
 LEAD = 1.1
 """An error must have lasted this many times as long as the named one to replace it. Each replacement is a write."""

@@ -5,10 +5,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import groupby
 
-from skep.model.domain_history import DomainChange, DomainHistory, Outage, Wait
+from skep.model.domains.domain_history import DomainChange, DomainHistory, Outage, Wait
+from skep.model.domains.held_requests import HoldEnd
+from skep.model.domains.urls import DomainView, UrlReply, UrlState
 from skep.model.errors import shortened
-from skep.model.holds import HoldEnd
-from skep.model.urls import DomainView, UrlReply, UrlState
 from skep.planner.urls.errors import ErrorTimes, ProbeError, counted_until
 from skep.planner.urls.reports import cause_texts
 from skep.planner.urls.targets import Result

@@ -6,11 +6,11 @@ A proxy is its running task on one node. It serves the services with which it sh
 
 from dataclasses import dataclass
 
-from skep.model.domains import ROUTER_HEADER
-from skep.model.engine import Service, is_job
+from skep.model.docker.engine import Service, is_job
+from skep.model.domains.domains import ROUTER_HEADER
 from skep.model.json import JsonObject, list_at, number_at, object_at
-from skep.model.nodes import address_of, serves
 from skep.model.stack import NAMESPACE_LABEL
+from skep.model.swarm.nodes import address_of, serves
 from skep.planner.urls.certificates import CertificateSource, certificate_sources
 from skep.planner.volumes.sites import SwarmData
 

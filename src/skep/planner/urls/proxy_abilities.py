@@ -7,9 +7,9 @@ such a proxy counts as lacking them.
 import posixpath
 import re
 
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
+from skep.model.domains.proxy_settings import TRANSPORTS_NAME
 from skep.model.json import JsonObject, list_at, value_at
-from skep.model.proxy_settings import TRANSPORTS_NAME
 
 THROTTLE = "providers.providersThrottleDuration"
 FOLDER = "providers.file.directory"

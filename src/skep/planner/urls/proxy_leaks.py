@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from skep.model.overview import Attention, ProblemView
-from skep.model.proxy_settings import NO_SEARCH_DOMAIN
+from skep.model.domains.proxy_settings import NO_SEARCH_DOMAIN
 from skep.model.spec import StackSpec
 from skep.model.suggest import SiteKind
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.urls.proxies import is_proxy_spec
 from skep.planner.urls.proxy_abilities import may_search_outside, reads_swarm
 

@@ -3,11 +3,20 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.domains import LAN_CERTIFICATE
-from skep.model.durations import time_text
-from skep.model.overview import Attention, ProblemView, Suspect
+from skep.model.domains.domains import LAN_CERTIFICATE
+from skep.model.domains.urls import (
+    DomainView,
+    ProxyFailure,
+    ProxyView,
+    UrlFault,
+    UrlReply,
+    UrlState,
+    UrlView,
+    without_query,
+)
+from skep.model.formats.durations import time_text
 from skep.model.spec import WorkloadSpec
-from skep.model.urls import DomainView, ProxyFailure, ProxyView, UrlFault, UrlReply, UrlState, UrlView, without_query
+from skep.model.views.overview import Attention, ProblemView, Suspect
 from skep.planner.explain.object_problems import listing
 from skep.planner.urls.advice import (
     LISTEN_EVERYWHERE,

@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 from http import HTTPStatus
 from urllib.parse import urlsplit
 
-from skep.model.domains import domain_at, has_path, is_lan_name, router_mark, split_domain
+from skep.model.domains.domains import domain_at, has_path, is_lan_name, router_mark, split_domain
+from skep.model.domains.urls import UrlCheck, UrlFault, UrlReply, UrlState
 from skep.model.stack import ServiceOptions
-from skep.model.urls import UrlCheck, UrlFault, UrlReply, UrlState
 from skep.planner.urls.certificates import CertificateSource, FailedOrder
 from skep.planner.urls.proxies import HTTPS_PORT, Proxy
 

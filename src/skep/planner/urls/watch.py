@@ -6,10 +6,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 
-from skep.model.overview import RootFault, Suspect
+from skep.model.domains.urls import ANSWER_S, ProxyFailure, UrlFault, UrlRecord, UrlReply, UrlState
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL
-from skep.model.urls import ANSWER_S, ProxyFailure, UrlFault, UrlRecord, UrlReply, UrlState
+from skep.model.views.overview import RootFault, Suspect
 from skep.planner.urls.advice import HOST_FIRST, dead_host_advice, lagging_advice, serving_advice, way_advice
 from skep.planner.urls.disruptions import Disruption, Disruptions
 from skep.planner.urls.targets import Result

@@ -7,15 +7,23 @@ A pin keeps a volume's services on one node, and a site says where a volume live
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.engine import Node, Service
+from skep.model.docker.engine import Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at
-from skep.model.runs import RUN_LABEL
-from skep.model.service_drain import is_settled, is_updating
-from skep.model.service_update import STORED_LOGIN, safe_update
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import TransferItem
-from skep.model.volumes import VolumeSite, VolumeState, kept_volumes, pins_of, volumes_on, with_pins, without_pins
+from skep.model.swarm.service_drain import is_settled, is_updating
+from skep.model.swarm.service_update import STORED_LOGIN, safe_update
+from skep.model.volume_backups.transfers import TransferItem
+from skep.model.volumes.volumes import (
+    VolumeSite,
+    VolumeState,
+    kept_volumes,
+    pins_of,
+    volumes_on,
+    with_pins,
+    without_pins,
+)
 from skep.planner.render.constraints import node_meets
 from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked, pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of, successor

@@ -3,13 +3,21 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import Service, Task, is_job
-from skep.model.images import repository
+from skep.model.docker.engine import Service, Task, is_job
+from skep.model.docker.images import repository
 from skep.model.json import list_at, object_at, value_at
-from skep.model.service_drain import is_updating, written_mounts
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.volumes import NO_DATA, VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
+from skep.model.swarm.service_drain import is_updating, written_mounts
+from skep.model.volumes.volumes import (
+    NO_DATA,
+    VolumeSite,
+    VolumeState,
+    constraint_of,
+    is_local,
+    is_on_disk,
+    kept_volumes,
+)
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.constraints import constraint_parts
 from skep.planner.render.service_spec import handover_s, image_of

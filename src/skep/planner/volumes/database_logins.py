@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.model import suggest
-from skep.model.builds import is_build
-from skep.model.database_images import server_in
-from skep.model.database_servers.record import SETTING
-from skep.model.databases import port_of
-from skep.model.exec import ExecRequest
-from skep.model.risks import Risk, RiskKind
+from skep.model.builds.builds import is_build
+from skep.model.databases.database_images import server_in
+from skep.model.databases.databases import port_of
+from skep.model.databases.servers.record import SETTING
+from skep.model.docker.exec import ExecRequest
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.data_mounts import files_of, target_of
 from skep.planner.volumes.sharing import database_files

@@ -8,11 +8,11 @@ import posixpath
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from skep.model.database_images import major_of, server_in
-from skep.model.database_servers.postgres import FORMER_DATA, POSTGRES_HOME
-from skep.model.databases import SERVERS, DataFolder, data_folder, database_named, has_former_mount, is_within
-from skep.model.risks import Risk, RiskKind
+from skep.model.databases.database_images import major_of, server_in
+from skep.model.databases.databases import SERVERS, DataFolder, data_folder, database_named, has_former_mount, is_within
+from skep.model.databases.servers.postgres import FORMER_DATA, POSTGRES_HOME
 from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.sharing import database_files
 

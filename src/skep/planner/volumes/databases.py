@@ -1,7 +1,7 @@
 """Finds the volumes that hold a database's files."""
 
-from skep.model.database_images import server_in
-from skep.model.databases import is_within
+from skep.model.databases.database_images import server_in
+from skep.model.databases.databases import is_within
 from skep.model.spec import Mount, WorkloadSpec
 
 _DATA_FOLDERS = ("/var/lib/postgresql", "/var/lib/mysql", "/bitnami/postgresql", "/bitnami/mariadb", "/bitnami/mysql")

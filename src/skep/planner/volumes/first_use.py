@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from skep.model import suggest
-from skep.model.backup_sets import BackupSet
-from skep.model.durations import time_text
-from skep.model.engine import Node
-from skep.model.restic import Cause, JobFailure, Listing, Snapshot, SnapshotKind
-from skep.model.transfers import BackupSearch, StoredTransfers
+from skep.model.docker.engine import Node
+from skep.model.formats.durations import time_text
+from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import Cause, JobFailure, Listing, Snapshot, SnapshotKind
+from skep.model.volume_backups.transfers import BackupSearch, StoredTransfers
 from skep.planner.volumes.pins import ServicePins, waiting
 
 

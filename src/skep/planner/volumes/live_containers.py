@@ -4,16 +4,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from skep.model.databases import is_within
-from skep.model.doctor import PROBE_LABEL, AnonymousMount
-from skep.model.engine import Node, Service, is_job
+from skep.model.databases.databases import is_within
+from skep.model.docker.engine import Node, Service, is_job
+from skep.model.doctor.doctor import PROBE_LABEL, AnonymousMount
 from skep.model.json import list_at, object_at
-from skep.model.restic import HELPER_LABEL
-from skep.model.runs import RUN_LABEL
+from skep.model.restic.restic import HELPER_LABEL
+from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.suggest import SiteKind
-from skep.model.volumes import mount_of
+from skep.model.volumes.volumes import mount_of
 from skep.planner.render.anonymous_volumes import clean_path
 from skep.planner.volumes.sites import SwarmData
 

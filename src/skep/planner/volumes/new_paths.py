@@ -9,11 +9,11 @@ create anyway: it is pinned, its service waits for nothing, and a container is a
 
 from collections.abc import Sequence
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import WorkloadSpec
-from skep.model.transfers import TransferRecord
-from skep.model.volumes import kept_volumes, local_volumes
+from skep.model.volume_backups.transfers import TransferRecord
+from skep.model.volumes.volumes import kept_volumes, local_volumes
 from skep.planner.volumes.pins import VolumePresence
 from skep.planner.volumes.sites import SwarmData
 

@@ -8,13 +8,13 @@ import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from skep.model.database_images import server_in
-from skep.model.images import repository
+from skep.model.databases.database_images import server_in
+from skep.model.docker.images import repository
 from skep.model.json import list_at, object_at
-from skep.model.paths import FOLDER_LABEL, PATH_LABEL, mounted_paths
-from skep.model.risks import Risk, RiskKind
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import StackContents
+from skep.model.stacks.paths import FOLDER_LABEL, PATH_LABEL, mounted_paths
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.volumes.database_moves import database_moves, follows_database
 from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.swaps import naming_edit

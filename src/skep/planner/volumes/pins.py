@@ -6,13 +6,13 @@ A pin is a label on the volume's node, and a constraint on that label in each se
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.engine import WANTED_STATES, Node, Service, Task, is_global
+from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at
-from skep.model.nodes import is_maintained
 from skep.model.spec import WorkloadSpec
 from skep.model.state import ConditionType, VolumeTrouble
-from skep.model.volumes import (
+from skep.model.swarm.nodes import is_maintained
+from skep.model.volumes.volumes import (
     Pin,
     VolumeSite,
     VolumeState,

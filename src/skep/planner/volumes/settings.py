@@ -3,11 +3,11 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from skep.model.engine import Volume
+from skep.model.docker.engine import Volume
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Pairs
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.views import FieldView, ObjectPlanView
+from skep.model.views.views import FieldView, ObjectPlanView
 
 _REMEDY = "To apply this, give the volume another name and copy any data"
 

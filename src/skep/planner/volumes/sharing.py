@@ -7,11 +7,11 @@ shared memory in it belong to another container.
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from skep.model.database_images import is_data_store, server_in
-from skep.model.overview import Attention, ProblemView
-from skep.model.risks import Risk, RiskKind
+from skep.model.databases.database_images import is_data_store, server_in
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import kept_volumes
+from skep.model.stacks.risks import Risk, RiskKind
+from skep.model.views.overview import Attention, ProblemView
+from skep.model.volumes.volumes import kept_volumes
 from skep.planner.explain.object_problems import listing
 from skep.planner.volumes.checks import data_mounts, writer_of
 from skep.planner.volumes.databases import database_volumes, possible_database_volumes, server_mounts

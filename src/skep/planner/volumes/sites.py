@@ -1,15 +1,24 @@
 """Finds out on which node each local volume of a Swarm lives. Everything that must know this asks here.
 
-The answer is a `VolumeSite`, with the volume's *pin*: the record of its node (`model/volumes.py`). The Swarm overrules
-the store: a node's label comes first, then the stored pin, then the node of the volume's writer.
+The answer is a `VolumeSite`, with the volume's *pin*: the record of its node (`model/volumes/volumes.py`). The Swarm
+overrules the store: a node's label comes first, then the stored pin, then the node of the volume's writer.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import WANTED_STATES, Node, Service, Task
-from skep.model.nodes import address_of
-from skep.model.volumes import Pin, VolumeSite, VolumeState, is_closed, is_single, local_volumes, pins_of, volumes_on
+from skep.model.docker.engine import WANTED_STATES, Node, Service, Task
+from skep.model.swarm.nodes import address_of
+from skep.model.volumes.volumes import (
+    Pin,
+    VolumeSite,
+    VolumeState,
+    is_closed,
+    is_single,
+    local_volumes,
+    pins_of,
+    volumes_on,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.folder import STACKS
-from skep.model.paths import mounted_paths, path_key
-from skep.model.risks import FolderVolumes, Risk, RiskKind
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import VolumeSwap, VolumeUse, kept_volumes
+from skep.model.stacks.paths import mounted_paths, path_key
+from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind
+from skep.model.volumes.volumes import VolumeSwap, VolumeUse, kept_volumes
 from skep.planner.explain.object_problems import listing
 
 _Match = Callable[[VolumeUse, VolumeUse], bool]

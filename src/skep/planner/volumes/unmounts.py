@@ -4,9 +4,9 @@ import posixpath
 from collections.abc import Iterable
 from itertools import product
 
-from skep.model.databases import has_former_mount
-from skep.model.risks import Risk, RiskKind
+from skep.model.databases.databases import has_former_mount
 from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.database_moves import follows_database
 

@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from skep.model.engine import Container, EngineInfo
+from skep.model.docker.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError, SkepError, UnavailableError
 from skep.model.json import Json, JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL, Folder, Machine, machine_of

@@ -8,9 +8,9 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
+from skep.model.docker.images import alias, is_id, normal
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.images import alias, is_id, normal
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life

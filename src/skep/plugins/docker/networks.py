@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from skep.model.engine import Network
+from skep.model.docker.engine import Network
 from skep.model.errors import ConflictError, Fault, RejectedError
 from skep.model.json import JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, WantedNetwork, machine_of

@@ -12,14 +12,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
 
-from skep.model.engine import JoinTokens, Node
+from skep.model.docker.engine import JoinTokens, Node
 from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
-from skep.model.host_networks import free_pool, ranges
+from skep.model.hosts.host_networks import free_pool, ranges
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
-from skep.model.nodes import GROUP_LABEL, NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import ClusterState, Health, Life, Role
+from skep.model.swarm.nodes import GROUP_LABEL, NODE_LABELS
 from skep.node_drain import MANAGERS
 from skep.plugins.flavors.attachments import attachments_of
 from skep.plugins.flavors.swarm_host import HostCluster

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import urlsplit
 
-from skep.model.engine import EngineInfo, Node
+from skep.model.docker.engine import EngineInfo, Node
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.machine import InstanceDescription
 from skep.model.state import ClusterState

@@ -10,11 +10,11 @@ from dataclasses import replace
 from hashlib import sha256
 from random import Random
 
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotReadyError, RejectedError
 from skep.model.machine import InstanceDescription, MemberHealth, node_health
-from skep.model.nodes import GROUP_LABEL, label_drift, serves, summary_of
 from skep.model.state import Health, Life, Role
+from skep.model.swarm.nodes import GROUP_LABEL, label_drift, serves, summary_of
 from skep.node_drain import NodeDrain
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Advance, Clock, Clusters, DrainRequest

@@ -15,11 +15,11 @@ from typing import Annotated, Literal
 import msgspec
 
 from skep.model.errors import Fault, InvalidError, RejectedError
-from skep.model.host_networks import POOL_PREFIX_MAX, ROUTE_PREFIX_MIN
+from skep.model.hosts.host_networks import POOL_PREFIX_MAX, ROUTE_PREFIX_MIN
 from skep.model.json import RawJson
-from skep.model.nodes import NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import Role
+from skep.model.swarm.nodes import NODE_LABELS
 from skep.model.text_cache import cache_recent
 from skep.plugins.flavors.attachments import AttachmentProperties, attachment_faults
 from skep.specs.endpoints import is_address

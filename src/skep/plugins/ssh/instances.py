@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.errors import Fault, InvalidError, RejectedError, SkepError, shortened
-from skep.model.host_networks import own_addresses, routed
-from skep.model.hosts import HostFacts, HostSpec, Install
+from skep.model.hosts.host_networks import own_addresses, routed
+from skep.model.hosts.hosts import HostFacts, HostSpec, Install
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.text_cache import cache_recent

@@ -1,8 +1,8 @@
 """The shell scripts that `instance-ssh` runs on a host. No text of a spec enters them."""
 
-from skep.model.firewall import FIREWALL_UNIT
-from skep.model.host_networks import LIST_ROUTES
-from skep.model.hosts import Install
+from skep.model.hosts.firewall import FIREWALL_UNIT
+from skep.model.hosts.host_networks import LIST_ROUTES
+from skep.model.hosts.hosts import Install
 
 COMMON = """\
 export PATH="$PATH:/usr/local/sbin:/usr/sbin:/sbin:/snap/bin" LC_ALL=C

@@ -28,7 +28,7 @@ from skep.model.backup_policy import (
     usual_schedule,
 )
 from skep.model.defaults import Defaults
-from skep.model.timetable import schedule_fault
+from skep.model.formats.timetable import schedule_fault
 from skep.specs.backup_policy import KEEPS_NOTHING, every_s, stack_policy, stop_deadline_s
 from skep.specs.compose import scalars, schedules
 from skep.specs.compose.bodies import Namespace

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any
 
-from skep.model.build_record import BuildRecord, image_of
-from skep.model.builds import UNBUILT
+from skep.model.builds.build_record import BuildRecord, image_of
+from skep.model.builds.builds import UNBUILT
+from skep.model.docker.images import normal
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE
-from skep.model.images import normal
 from skep.model.json import JsonObject
 from skep.model.stack import StackData
 from skep.specs.compose.bodies import Namespace

@@ -4,7 +4,7 @@ import posixpath
 import re
 from collections.abc import Collection, Mapping
 
-from skep.model.database_images import is_data_store
+from skep.model.databases.database_images import is_data_store
 from skep.model.errors import shortened
 from skep.specs.compose.bodies import has_job_mode
 from skep.specs.compose.report import QUOTED_MAX, Place, Report

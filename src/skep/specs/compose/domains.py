@@ -3,11 +3,9 @@
 from dataclasses import replace
 from typing import get_args
 
-from skep.model.domains import MERGE_ADVICE, PROXY_NETWORK, REDIRECT_BESIDE_PATH, has_path
-from skep.model.folder import GENERATED_FILE
-from skep.model.json import Json, JsonObject, list_at, object_at, value_at
-from skep.model.passwords import PORT_BESIDE_PASSWORD, password_digest
-from skep.model.routers import (
+from skep.model.domains.domains import MERGE_ADVICE, PROXY_NETWORK, REDIRECT_BESIDE_PATH, has_path
+from skep.model.domains.passwords import PORT_BESIDE_PASSWORD, password_digest
+from skep.model.domains.routers import (
     DEFAULT_LABELS,
     ENABLE_LABEL,
     NETWORK_LABELS,
@@ -15,6 +13,8 @@ from skep.model.routers import (
     router_labels,
     start_first_obstacle,
 )
+from skep.model.folder import GENERATED_FILE
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.stack import Scheme, ServiceOptions
 from skep.specs.compose import deploy, scalars
 from skep.specs.compose.bodies import Namespace, has_job_mode

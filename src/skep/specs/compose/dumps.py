@@ -5,10 +5,17 @@ import re
 from dataclasses import replace
 from typing import NamedTuple
 
-from skep.model.container_variables import variables_of
-from skep.model.database_images import has_official_layout, has_own_layout, server_in
-from skep.model.database_servers.postgres import FORMER_DATA
-from skep.model.databases import SERVERS, Database, DataFolder, data_folder, has_former_mount, suitable_database
+from skep.model.databases.database_images import has_official_layout, has_own_layout, server_in
+from skep.model.databases.databases import (
+    SERVERS,
+    Database,
+    DataFolder,
+    data_folder,
+    has_former_mount,
+    suitable_database,
+)
+from skep.model.databases.servers.postgres import FORMER_DATA
+from skep.model.docker.container_variables import variables_of
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import ServiceOptions
 from skep.specs.compose.backups import NO_STACK_POLICY, is_turned_off

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import cache
 
-from skep.model.build_record import Records, decode_records
+from skep.model.builds.build_record import Records, decode_records
 from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, SECRETS, STACK_FILE_NAMES, STACKS, env_secret_file

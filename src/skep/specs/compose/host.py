@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from skep.model.build_record import Records
+from skep.model.builds.build_record import Records
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.folder import ENV_FILE, ENV_SECRET, SUFFIX
 from skep.model.user_text import decode

@@ -6,11 +6,11 @@ A Swarm opens a port on every address of every host, and a firewall such as ufw 
 from dataclasses import replace
 from ipaddress import ip_address
 
-from skep.model.database_images import is_data_store
-from skep.model.domains import PROXY_NETWORK
-from skep.model.open_ports import PROXY_PORTS, OpenPort, forward_advice, ports_text
-from skep.model.private_ports import private_ports
+from skep.model.databases.database_images import is_data_store
+from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.stack import StackService
+from skep.model.stacks.open_ports import PROXY_PORTS, OpenPort, forward_advice, ports_text
+from skep.model.stacks.private_ports import private_ports
 from skep.specs.compose.bodies import Namespace, is_external
 from skep.specs.compose.shapes import EXTENSION, Section
 from skep.specs.stack_service import workload_of

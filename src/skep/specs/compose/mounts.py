@@ -3,7 +3,7 @@
 import re
 
 from skep.model.json import Json, JsonObject, object_at
-from skep.model.paths import PATH_LABEL
+from skep.model.stacks.paths import PATH_LABEL
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import Namespace, is_external, omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place

@@ -10,11 +10,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from skep.model.databases import is_within
+from skep.model.databases.databases import is_within
 from skep.model.errors import Fault
 from skep.model.folder import COPIES_FILE, GENERATED_FILE, SUFFIX
-from skep.model.paths import path_key
-from skep.model.volumes import NO_DATA
+from skep.model.stacks.paths import path_key
+from skep.model.volumes.volumes import NO_DATA
 from skep.specs.compose.bodies import Namespace
 from skep.specs.compose.host import Host, absolute
 from skep.specs.compose.mounts import RELATIVE

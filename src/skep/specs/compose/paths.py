@@ -1,7 +1,7 @@
 """Turns the `./paths` that an installation's services mount into configs, secrets and volumes.
 
 It rewrites the merged project as if the user had defined those objects, so the later steps know nothing of paths.
-Git has no empty folders, so an empty folder counts as missing. `model/paths.py` has the names.
+Git has no empty folders, so an empty folder counts as missing. `model/stacks/paths.py` has the names.
 """
 
 import errno
@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate, islice
 
 from skep.model.folder import SUFFIX
-from skep.model.paths import FOLDER_LABEL, PATH_LABEL, path_key
+from skep.model.stacks.paths import FOLDER_LABEL, PATH_LABEL, path_key
 from skep.specs.compose.bodies import Namespace, has_several_tasks, is_external
 from skep.specs.compose.builds import written_contexts
 from skep.specs.compose.host import Files, StackFolder

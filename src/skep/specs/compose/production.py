@@ -1,6 +1,6 @@
 """Names what a file that was written for Compose lacks in production: the dumps of its databases."""
 
-from skep.model.database_images import server_in
+from skep.model.databases.database_images import server_in
 from skep.model.json import list_at, object_at, value_at
 from skep.model.stack import StackContents, StackService
 from skep.specs.compose.dumps import database_to_advise

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from skep.model.closing import closed
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.remarks import Severity
 from skep.model.sandboxes import Sandbox
 from skep.model.stack import StackContents, StackData, StackService
+from skep.model.stacks.closing import closed
 from skep.specs.compose import (
     backups,
     builds,

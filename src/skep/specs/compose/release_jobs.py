@@ -5,7 +5,7 @@ The job is an ordinary service of the project, which the others await. So the se
 
 from collections.abc import Sequence
 
-from skep.model.images import normal
+from skep.model.docker.images import normal
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Context, Section, Shape, either, list_of, text

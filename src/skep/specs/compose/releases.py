@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.model.defaults import OLD_DEFAULTS
-from skep.model.engine import is_job
+from skep.model.docker.engine import is_job
 from skep.model.json import list_at, value_at
-from skep.model.service_roles import is_one_shot, may_complete
 from skep.model.stack import IMAGE_LABEL, StackContents, StackService
+from skep.model.stacks.service_roles import is_one_shot, may_complete
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.domains import start_first
 from skep.specs.compose.report import Place, Report

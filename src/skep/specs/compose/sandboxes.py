@@ -1,16 +1,16 @@
 """Adapts the merged project of a sandbox: drops what belongs to its original, and refuses what they would share.
 
-`sandbox_key.py` finds the original, and `sandbox_values.py` guards its values. `model/closing.py` does the rest, on
-the services' bodies.
+`sandbox_key.py` finds the original, and `sandbox_values.py` guards its values. `model/stacks/closing.py` does the rest,
+on the services' bodies.
 """
 
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from skep.model import cron_labels
-from skep.model.passwords import PASSWORD_VARIABLE
-from skep.model.tool_labels import is_for_tool
+from skep.model.docker import cron_labels
+from skep.model.docker.tool_labels import is_for_tool
+from skep.model.domains.passwords import PASSWORD_VARIABLE
 from skep.specs.compose import domains, sandbox_key, scalars, urls
 from skep.specs.compose.bodies import is_external
 from skep.specs.compose.host import absolute

@@ -5,7 +5,7 @@ import re
 from array import array
 from decimal import Decimal
 
-from skep.model.durations import UNITS_S
+from skep.model.formats.durations import UNITS_S
 
 INT64_MAX = 2**63 - 1
 NANO = 10**9

@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from skep.model.container_variables import variables_of
-from skep.model.cron_labels import ENABLE, FALSE, PREFIX, TRUE
+from skep.model.docker.container_variables import variables_of
+from skep.model.docker.cron_labels import ENABLE, FALSE, PREFIX, TRUE
+from skep.model.formats.timetable import needs_zone, schedule_fault
+from skep.model.formats.zones import is_utc, known_zone, zone_fault
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import ServiceOptions
-from skep.model.timetable import needs_zone, schedule_fault
-from skep.model.zones import is_utc, known_zone, zone_fault
 from skep.specs.compose import scalars
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section

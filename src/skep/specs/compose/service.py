@@ -2,7 +2,7 @@
 
 import re
 
-from skep.model.images import normal
+from skep.model.docker.images import normal
 from skep.model.json import Json, JsonObject, value_at
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
 from skep.specs.compose import deploy, domains, schedules, security_options

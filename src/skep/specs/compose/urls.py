@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from skep.model.routers import ENABLE_LABEL
+from skep.model.domains.routers import ENABLE_LABEL
 from skep.model.stack import ServiceOptions
 from skep.specs.compose import scalars
 from skep.specs.compose.host import Files

@@ -10,7 +10,7 @@ from functools import cache
 from importlib.resources import files
 
 from skep.model.errors import shortened
-from skep.model.freezes import (
+from skep.model.volume_backups.freezes import (
     FreezeAction,
     FreezeOrder,
     FreezeReport,

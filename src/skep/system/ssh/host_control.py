@@ -11,11 +11,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 
-from skep.model.disks import DiskUse
+from skep.model.disks.disks import DiskUse
+from skep.model.doctor.forwarding import READ_FORWARDING, Forwarding, read_forwarding
 from skep.model.errors import RejectedError, UnavailableError, shortened
-from skep.model.firewall import FirewallTable
-from skep.model.forwarding import READ_FORWARDING, Forwarding, read_forwarding
-from skep.model.hosts import CommandState, EngineVersions, HostBoot, HostCommand
+from skep.model.hosts.firewall import FirewallTable
+from skep.model.hosts.hosts import CommandState, EngineVersions, HostBoot, HostCommand
 from skep.model.maintenance import PortReply
 from skep.specs.endpoints import ssh_target
 from skep.system.nftables import LIST_TABLE, read_table

@@ -1,6 +1,6 @@
 """Shell code that measures the disk of a host's images without a container, and the reader of its output."""
 
-from skep.model.disks import STAT_FORMAT, DiskUse, disk_of_stat
+from skep.model.disks.disks import STAT_FORMAT, DiskUse, disk_of_stat
 from skep.model.errors import RejectedError
 
 FIND_FOLDER = r"""

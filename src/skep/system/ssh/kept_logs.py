@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from skep.model.errors import NotReadyError, UnavailableError, shortened
-from skep.model.kept_logs import KeptGap, KeptLines, KeptQuery, LogIndex
-from skep.model.logs import LogLine
+from skep.model.logs.kept_logs import KeptGap, KeptLines, KeptQuery, LogIndex
+from skep.model.logs.logs import LogLine
 from skep.specs.endpoints import ssh_target
 from skep.system.kept_logs.programs import SETTINGS_FILE, program_text
 from skep.system.ssh.connections import Session, Ssh, as_root

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from importlib.resources import files
 
 from skep.model.errors import shortened
-from skep.model.restic import HELPER_LABEL
-from skep.model.swaps import INCOMING_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
+from skep.model.restic.restic import HELPER_LABEL
+from skep.model.volume_backups.swaps import INCOMING_PREFIX, SwapAction, SwappedVolume, SwapReport, SwapState
 from skep.specs.endpoints import ssh_target
 from skep.system.ssh.connections import Ssh
 from skep.system.ssh.host_control import run_as_root

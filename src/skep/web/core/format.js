@@ -1,6 +1,6 @@
 // Formats and sorts names and numbers.
 
-/** The start of a build's name, as in `model/builds.py`. */
+/** The start of a build's name, as in `model/builds/builds.py`. */
 const BUILD_PREFIX = "127.0.0.2:0/";
 
 /** `1 node`, `2 nodes`. @param {number} count @param {string} noun */

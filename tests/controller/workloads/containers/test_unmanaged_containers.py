@@ -6,7 +6,7 @@ import pytest
 
 from skep.controller.workloads.containers.adoption import AdoptionRoom, adoption_room, choose, mismatch
 from skep.controller.workloads.containers.inventory import Found
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, Kind, Port, WorkloadSpec
 from skep.model.state import Adopted, Desired, Entry, Life, Member

@@ -7,7 +7,7 @@ from typing import cast
 import pytest
 
 from skep.controller.workloads.swarm.memory_kills import UNCONFIRMED, MemoryKills
-from skep.model.engine import Container, Node, Task
+from skep.model.docker.engine import Container, Node, Task
 from skep.model.errors import UnavailableError
 from skep.model.phrases import OUT_OF_MEMORY
 from skep.ports import Engine

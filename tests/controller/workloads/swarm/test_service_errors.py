@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.workloads.swarm.status import Trouble, counted, trouble_of
-from skep.model.engine import Service, Task
+from skep.model.docker.engine import Service, Task
 from skep.model.plan import Cause
 from skep.model.plan import NoteKind as N
 from skep.model.spec import WorkloadSpec

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.workloads.ownership import taken_over
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
-from skep.model.service_drain import with_nodes_excluded
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
+from skep.model.swarm.service_drain import with_nodes_excluded
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT, NO_NAMES, labelled, render
 
 WEB = WorkloadSpec("web", "skep/web:1", 4)

@@ -8,7 +8,7 @@ import pytest
 
 from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.status import EXITED, EXITED_UNHEALTHY, counted, needs_nodes
-from skep.model.engine import Node, Service, Task
+from skep.model.docker.engine import Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.ports import Engine

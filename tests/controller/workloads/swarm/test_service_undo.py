@@ -17,9 +17,9 @@ from skep.controller.workloads.swarm.undo import (
     undo_spec,
     until_restored,
 )
-from skep.model.engine import Service, Task
-from skep.model.service_drain import UNDONE_LABEL
+from skep.model.docker.engine import Service, Task
 from skep.model.spec import Rolling
+from skep.model.swarm.service_drain import UNDONE_LABEL
 from skep.ports import Engine
 from tests.controller.lab import Lab
 from tests.sim.loop import run

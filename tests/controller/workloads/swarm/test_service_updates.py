@@ -7,9 +7,16 @@ from typing import Any
 import pytest
 
 import skep
-from skep.model.engine import Node, Service, Task
-from skep.model.service_drain import with_nodes_excluded
-from skep.model.service_update import LOGIN_LABEL, RENEWED_LABEL, Login, disturbs_others, safe_update, wants_renewal
+from skep.model.docker.engine import Node, Service, Task
+from skep.model.swarm.service_drain import with_nodes_excluded
+from skep.model.swarm.service_update import (
+    LOGIN_LABEL,
+    RENEWED_LABEL,
+    Login,
+    disturbs_others,
+    safe_update,
+    wants_renewal,
+)
 from skep.planner.explain.drain_effects import drain_effects
 
 

@@ -12,7 +12,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
-from skep.model.engine import Node, Service, Task
+from skep.model.docker.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec
 from skep.model.state import Desired, Member

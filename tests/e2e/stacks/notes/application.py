@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from skep.docker.node_image import Entry, example_entries
-from skep.model.holds import HOLD_LABEL
+from skep.model.domains.held_requests import HOLD_LABEL
 from tests.engines import debian
 from tests.engines.host import HostEngine
 from tests.engines.postgres import debian_entries

@@ -16,7 +16,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from functools import cache
 
-from skep.model.holds import HOLD_HEADER
+from skep.model.domains.held_requests import HOLD_HEADER
 from tests.e2e.stacks.notes.application import DOMAIN, OFFICE, PASSWORD, STREET, Notes
 from tests.e2e.waiting import WITHIN_S
 

@@ -13,7 +13,7 @@ from skep.cli.output import say, without_controls
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.hosts.host import Host
 from skep.installation.surroundings import BuildPlan
-from skep.model.installation import HostState
+from skep.model.installation.installation import HostState
 
 _ABOUT_BUILD = re.compile(r"(?P<severity>\w+): (?P<build>[\w.-]+/[\w.-]+): (?P<text>.*)")
 _ABOUT_SUBJECT = re.compile(r"(?P<subject>[\w./-]+): (?P<text>.*)")

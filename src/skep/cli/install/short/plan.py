@@ -7,7 +7,7 @@ from skep.cli.install.stacks.plan import PlannedStack, StacksPlan
 from skep.cli.install.stacks.server import DeployEffects, workloads_in
 from skep.cli.output import INDENT, cut, plain, remark_line
 from skep.installation.builds.origins import Source
-from skep.model.builds import commit_label
+from skep.model.builds.builds import commit_label
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.folder import FolderStack
 

@@ -20,7 +20,7 @@ from skep.cli.output import INDENT, plain
 from skep.cli.responses import DeployView, KeyView, MemberView
 from skep.cli.wait import Goal, ProgressLine
 from skep.cli.watched import is_watched
-from skep.model.sizes import size_text
+from skep.model.formats.sizes import size_text
 from skep.specs.compose.folder import FolderStack
 
 _NAME_WIDTH = len("backed up")

@@ -28,13 +28,13 @@ from skep.cli.stack_tables import plan_lines
 from skep.cli.tables import objects, rollback_detail, shown_state, stopped_services
 from skep.cli.wait import Goal, goals
 from skep.cli.watched import is_watched
-from skep.model.builds import COMMIT_FIELD, readable
-from skep.model.delivery import DeliveryView
+from skep.model.builds.builds import COMMIT_FIELD, readable
 from skep.model.phrases import JOB_RUNS_AGAIN
 from skep.model.remarks import Remark, Severity
-from skep.model.risks import Road, Sender, SentBuilds
 from skep.model.spec import WorkloadSpec
-from skep.model.volumes import backup_policies
+from skep.model.stacks.delivery import DeliveryView
+from skep.model.stacks.risks import Road, Sender, SentBuilds
+from skep.model.volumes.volumes import backup_policies
 from skep.planner.render.service_spec import image_of
 from skep.planner.volumes.swaps import folder_volumes
 from skep.specs.compose.builds import ServiceBuild

@@ -8,12 +8,12 @@ from functools import partial
 from skep.controller.groups.hosts.group import LIST_S, HostGroup, HostParts, endpoints_of
 from skep.controller.groups.hosts.joining import Joining
 from skep.controller.groups.hosts.leaving import Leaving
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import BugError, NotReadyError, UnavailableError
-from skep.model.hosts import HostRecord
-from skep.model.nodes import summary_of
-from skep.model.spec_time import spec_ms_of, time_label
+from skep.model.hosts.hosts import HostRecord
 from skep.model.state import Desired, Entry, Member, Observed, Role
+from skep.model.swarm.nodes import summary_of
+from skep.model.swarm.spec_time import spec_ms_of, time_label
 from skep.planner import hosts
 from skep.planner.hosts import HostsObservation
 from skep.ports import Advance

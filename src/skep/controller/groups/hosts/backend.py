@@ -14,7 +14,7 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import BugError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Desired, Limits, Observed, Record, Role
-from skep.model.views import EffectView
+from skep.model.views.views import EffectView
 from skep.planner import hosts
 from skep.planner.draft import BURST_MAX
 from skep.specs.canonical import to_json

@@ -12,13 +12,13 @@ from skep.controller.clusters.topology import unplaced
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.groups.hosts.group import LIST_S, HostGroup, listed_by
 from skep.controller.groups.hosts.network_notes import exposure_notes, overlap_notes, pool_notes
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import Fault, InvalidError, SkepError
-from skep.model.hosts import HostFacts, HostRecord, HostSpec
-from skep.model.nodes import address_of, disowned, label_drift
+from skep.model.hosts.hosts import HostFacts, HostRecord, HostSpec
 from skep.model.remarks import Remark, as_notes, as_warnings
 from skep.model.spec import Key
 from skep.model.state import Role
+from skep.model.swarm.nodes import address_of, disowned, label_drift
 from skep.planner.explain.object_problems import listing
 from skep.planner.hosts import evicted, host_faults, in_another_swarm
 from skep.planner.quorum import count_warnings

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from skep.model.engine import Node
-from skep.model.nodes import address_of
+from skep.model.docker.engine import Node
 from skep.model.state import Role
+from skep.model.swarm.nodes import address_of
 from skep.specs.endpoints import SshTarget, node_endpoint, ssh_target
 
 _PLAIN = re.compile(r"[A-Za-z][\w.@-]*[\w]|\d+(\.\d+){3}", re.ASCII)

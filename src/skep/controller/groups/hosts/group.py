@@ -8,10 +8,10 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.hosts.logins import HostLogins
 from skep.controller.groups.hosts.roster import Roster
 from skep.controller.repository.events import EventLog
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotReadyError, UnavailableError
-from skep.model.host_networks import free_pool, ranges
-from skep.model.hosts import HostRecord, HostSpec
+from skep.model.hosts.host_networks import free_pool, ranges
+from skep.model.hosts.hosts import HostRecord, HostSpec
 from skep.model.spec import GroupSpec, Key
 from skep.model.state import Role
 from skep.node_drain import NodeDrain

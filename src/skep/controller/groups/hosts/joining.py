@@ -6,12 +6,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.controller.groups.hosts.group import HostGroup, HostParts
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
-from skep.model.hosts import HostFacts, HostRecord, HostSpec
+from skep.model.hosts.hosts import HostFacts, HostRecord, HostSpec
 from skep.model.machine import node_health
-from skep.model.nodes import disowned, serves
 from skep.model.state import ClusterManager, Health, Phase, Role
+from skep.model.swarm.nodes import disowned, serves
 from skep.node_drain import MANAGERS
 from skep.planner.hosts import data_path_of, host_faults, in_another_swarm
 from skep.ports import Advance

@@ -5,12 +5,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.controller.groups.hosts.group import HostGroup, HostParts
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import RejectedError, UnavailableError
-from skep.model.hosts import HostRecord
-from skep.model.nodes import drain_of
+from skep.model.hosts.hosts import HostRecord
 from skep.model.plan import HostChange
 from skep.model.state import Entry, Phase, Role
+from skep.model.swarm.nodes import drain_of
 from skep.planner.hosts import HostsObservation
 from skep.planner.quorum import may_remove_unreachable
 from skep.ports import Advance

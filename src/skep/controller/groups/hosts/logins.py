@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from skep.model.errors import RejectedError, SkepError
-from skep.model.hosts import HostFacts
+from skep.model.hosts.hosts import HostFacts
 from skep.ports import Clock, LendsHosts
 
 RECENT_S = 5.0

@@ -3,8 +3,8 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from skep.model.errors import SkepError
-from skep.model.host_networks import ranges
-from skep.model.hosts import HostFacts
+from skep.model.hosts.host_networks import ranges
+from skep.model.hosts.hosts import HostFacts
 from skep.model.remarks import Remark
 from skep.planner.doctor.network_checks import EXPOSED, firewall_advice, overlap_text, public
 from skep.planner.doctor.subnets import overlays, subnets_of

@@ -8,7 +8,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.repository.specs import SpecCatalog
 from skep.model.errors import RejectedError
-from skep.model.hosts import HostRecord
+from skep.model.hosts.hosts import HostRecord
 from skep.model.spec import Key, Kind
 from skep.model.state import ClusterManager, Role
 from skep.store.documents import decode, encode, host_path

@@ -7,7 +7,7 @@ from weakref import WeakValueDictionary
 
 from skep.controller.operations.node_engines import NoNodeEndpointError, Replica
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
-from skep.model.logs import LogLine, LogOptions
+from skep.model.logs.logs import LogLine, LogOptions
 from skep.ports import Engine, StreamsLogs, can
 
 CONNECTIONS_MAX = 1000

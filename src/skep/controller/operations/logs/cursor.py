@@ -12,7 +12,7 @@ from typing import NamedTuple
 import msgspec
 
 from skep.model.errors import Fault, InvalidError
-from skep.model.logs import LogLine
+from skep.model.logs.logs import LogLine
 
 KEY_BYTES = 6
 """The size of a container's key in a cursor."""

@@ -19,9 +19,9 @@ from skep.controller.operations.node_engines import Replica, Replicas
 from skep.controller.repository.specs import SpecCatalog
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.errors import NotFoundError
-from skep.model.kept_logs import KeptContainer, KeptQuery
-from skep.model.logs import SECOND_NS, LogOptions, LogRelease, LogSource, LogWarning
-from skep.model.runs import Run
+from skep.model.logs.kept_logs import KeptContainer, KeptQuery
+from skep.model.logs.logs import SECOND_NS, LogOptions, LogRelease, LogSource, LogWarning
+from skep.model.runs.runs import Run
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.planner.logs import gaps
 from skep.planner.logs.failed_requests import REQUEST_MARK, Routes, logs_failed_requests, routes_of

@@ -8,9 +8,9 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.operations.logs.kept import KeptLogs
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError
 from skep.controller.repository.documents import Documents
-from skep.model.engine import Node
+from skep.model.docker.engine import Node
 from skep.model.errors import SkepError
-from skep.model.kept_logs import LogIndex, LogNodes
+from skep.model.logs.kept_logs import LogIndex, LogNodes
 from skep.ports import Clock
 
 LOG_NODES = "the nodes that keep logs"

@@ -11,8 +11,8 @@ from typing import Protocol
 from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.logs.reader import BUFFER_BYTES, size_of
 from skep.model.errors import SkepError
-from skep.model.kept_logs import KeptGap, KeptLines, KeptQuery, LogIndex
-from skep.model.logs import DISORDER_NS, SECOND_NS, LogLine, LogSource, LogWarning
+from skep.model.logs.kept_logs import KeptGap, KeptLines, KeptQuery, LogIndex
+from skep.model.logs.logs import DISORDER_NS, SECOND_NS, LogLine, LogSource, LogWarning
 from skep.planner.logs.gaps import gap_warnings, recorded_gap, unread_gap
 
 

@@ -8,7 +8,7 @@ from itertools import dropwhile
 
 import msgspec
 
-from skep.model.logs import LogLine, LogSource
+from skep.model.logs.logs import LogLine, LogSource
 
 BLOCK_BYTES = 64 * 1024
 """The size at which a block is full. A reader has one unpacked block of each container."""

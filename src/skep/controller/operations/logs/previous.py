@@ -16,9 +16,9 @@ from skep.controller.operations.logs.saved import SavedOutput, is_selected
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import Replicas
 from skep.controller.repository.specs import SpecCatalog
-from skep.model.durations import time_text
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
-from skep.model.logs import SECOND_NS, LogLine, LogOptions, LogSource, LogWarning
+from skep.model.formats.durations import time_text
+from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions, LogSource, LogWarning
 from skep.model.spec import Key, Kind
 from skep.ports import Clock, LogFiles
 from skep.system.logs import log

@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from skep.controller.operations.logs.connections import LogConnections
 from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.node_engines import Replica
-from skep.model.engine import EXITED_STATES
+from skep.model.docker.engine import EXITED_STATES
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
-from skep.model.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
+from skep.model.logs.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
 from skep.ports import Clock
 
 BUFFER_BYTES = 512 * 1024

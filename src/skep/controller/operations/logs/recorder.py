@@ -15,7 +15,7 @@ from skep.controller.operations.logs.packed import PackedLog
 from skep.controller.operations.logs.reader import source_of
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import Replica
-from skep.model.logs import LogBatch, LogLine, LogOptions, LogWarning
+from skep.model.logs.logs import LogBatch, LogLine, LogOptions, LogWarning
 from skep.ports import Clock
 
 FIRST_TAIL = 1000

@@ -10,8 +10,8 @@ from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import Replica, task_replica
 from skep.controller.runs.runs import Runs
 from skep.model.errors import NotFoundError, RefusedError
-from skep.model.logs import LogOptions
-from skep.model.runs import JobPart, Run
+from skep.model.logs.logs import LogOptions
+from skep.model.runs.runs import JobPart, Run
 from skep.ports import Clock
 from skep.specs.hidden_values import HiddenValues
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from skep.controller.operations.logs.cursor import Position, lines_after
 from skep.controller.operations.logs.packed import PackedLog, by_replica
 from skep.controller.operations.node_engines import ID_PREFIX_MIN
-from skep.model.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
+from skep.model.logs.logs import DISORDER_NS, LogLine, LogOptions, LogSource, LogWarning
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,10 +23,10 @@ from skep.controller.operations.logs.reader import (
 )
 from skep.controller.operations.logs.saved import ReadSaved, SavedOutput, SavedReader
 from skep.controller.operations.node_engines import Replica, Replicas, task_replica
-from skep.model.engine import Node, Task
+from skep.model.docker.engine import Node, Task
+from skep.model.docker.swarm_errors import is_failed_start
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
-from skep.model.logs import SECOND_NS, LogBatch, LogLine, LogOptions, LogSource, LogWarning
-from skep.model.swarm_errors import is_failed_start
+from skep.model.logs.logs import SECOND_NS, LogBatch, LogLine, LogOptions, LogSource, LogWarning
 from skep.planner.logs.failed_requests import request_text
 from skep.planner.logs.gaps import gap_warnings
 from skep.planner.logs.releases import releases_in

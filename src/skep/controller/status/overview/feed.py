@@ -8,7 +8,7 @@ from dataclasses import fields, replace
 from itertools import islice
 from typing import Any, Protocol
 
-from skep.model.overview import Overview, OverviewChange, RemovedItems
+from skep.model.views.overview import Overview, OverviewChange, RemovedItems
 from skep.planner.explain.problems import by_urgency
 
 LISTS = tuple(field.name for field in fields(RemovedItems))

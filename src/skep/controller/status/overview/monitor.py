@@ -26,12 +26,20 @@ from skep.controller.status.overview.uses import Place, use_of
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import Changes
 from skep.model.errors import SkepError
-from skep.model.overview import Attention, ClusterSummary, DiskSummary, NodeSummary, Overview, ProblemView, ServiceUse
 from skep.model.spec import Key, Kind
 from skep.model.state import Role, VolumeTrouble
 from skep.model.suggest import SiteKind
-from skep.model.transfers import OldCopy, StoredTransfers
-from skep.model.views import UnmanagedStackView
+from skep.model.views.overview import (
+    Attention,
+    ClusterSummary,
+    DiskSummary,
+    NodeSummary,
+    Overview,
+    ProblemView,
+    ServiceUse,
+)
+from skep.model.views.views import UnmanagedStackView
+from skep.model.volume_backups.transfers import OldCopy, StoredTransfers
 from skep.planner.backups.lost_nodes import ClusterBackups, advised_node, advised_wait
 from skep.planner.backups.old_copies import copy_problems
 from skep.planner.explain.problems import (

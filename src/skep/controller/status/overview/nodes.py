@@ -10,12 +10,12 @@ from skep.controller.status.overview.objects import machine_name
 from skep.controller.status.overview.readers import ClusterReader, cores, node_id, total
 from skep.controller.status.overview.replicas import DOWN, ObjectState, wall_time_s
 from skep.controller.status.replica_views import Now, forecast_of, names_of
-from skep.model.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
-from skep.model.nodes import address_of, drain_of
-from skep.model.overview import ClusterSummary, DiskSummary, NodeState, NodeSummary
+from skep.model.docker.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
 from skep.model.plan import REMOVALS, ActionKind, Reason
 from skep.model.state import EVERYTHING, HEALTH, Health, Life, Member, Role
-from skep.model.volumes import volumes_on
+from skep.model.swarm.nodes import address_of, drain_of
+from skep.model.views.overview import ClusterSummary, DiskSummary, NodeState, NodeSummary
+from skep.model.volumes.volumes import volumes_on
 from skep.planner.explain.forecast import Forecast
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep
 from skep.planner.explain.problems import NodeFacts

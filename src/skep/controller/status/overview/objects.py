@@ -14,9 +14,11 @@ from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFac
 from skep.controller.status.overview.uses import Place, places_of
 from skep.controller.status.replica_views import Now, forecast_of
 from skep.controller.workloads.swarm.actuator import ServiceActuator
-from skep.model.engine import Task
-from skep.model.images import same_image
-from skep.model.overview import (
+from skep.model.docker.engine import Task
+from skep.model.docker.images import same_image
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
+from skep.model.state import EVERYTHING, HEALTH, ConditionType, Life, Member
+from skep.model.views.overview import (
     Attention,
     GroupSummary,
     ProblemView,
@@ -26,8 +28,6 @@ from skep.model.overview import (
     ServiceUse,
     StackSummary,
 )
-from skep.model.spec import GroupSpec, Kind, WorkloadSpec
-from skep.model.state import EVERYTHING, HEALTH, ConditionType, Life, Member
 from skep.planner.crashes import was_up_before_exit
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep, ObjectFacts, Shortfall, object_problems
 from skep.planner.explain.problems import Symptom

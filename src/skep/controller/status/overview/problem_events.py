@@ -4,8 +4,8 @@ import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from skep.model.overview import Attention, ProblemView
 from skep.model.phrases import LIVES_ELSEWHERE
+from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import is_same_cause
 from skep.planner.urls.disruptions import awaits_domain

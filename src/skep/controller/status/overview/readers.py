@@ -15,7 +15,7 @@ from skep.controller.clusters.static import SILENT_MAX_PERCENT, StaticClusters
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.unmanaged import UnmanagedStacks
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.engine import (
+from skep.model.docker.engine import (
     ENDED_STATES,
     NO_COMPUTE,
     WANTED_STATES,

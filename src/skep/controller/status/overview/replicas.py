@@ -11,17 +11,17 @@ from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.status import error_of
-from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Task
-from skep.model.overview import (
+from skep.model.docker.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Task
+from skep.model.spec import WorkloadSpec
+from skep.model.state import Health, Life, Member, Record
+from skep.model.suggest import SiteKind
+from skep.model.views.overview import (
     NodeState,
     NodeSummary,
     ReplicaState,
     ReplicaSummary,
 )
-from skep.model.spec import WorkloadSpec
-from skep.model.state import Health, Life, Member, Record
-from skep.model.suggest import SiteKind
-from skep.model.views import KeyView
+from skep.model.views.views import KeyView
 from skep.planner.explain.forecast import Forecast, Next
 from skep.planner.explain.object_problems import NO_STEP, AutomaticStep
 from skep.planner.members import follows_newest

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.specs import SpecCatalog
-from skep.model.adoption import adopt_command
 from skep.model.errors import NotReadyError, SkepError
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.views import UnmanagedStackView
+from skep.model.stacks.adoption import adopt_command
+from skep.model.views.views import UnmanagedStackView
 from skep.ports import Clock
 from skep.system.logs import log
 

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from skep.controller.status.overview.readers import Measurements, cores, total
 from skep.controller.status.overview.replicas import ReplicaFacts
-from skep.model.overview import ReplicaState, ServiceUse
+from skep.model.views.overview import ReplicaState, ServiceUse
 
 Place = tuple[str, str]
 """A container's node and ID: its two keys in `Measurements`."""

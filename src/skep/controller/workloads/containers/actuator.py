@@ -10,7 +10,8 @@ from skep.controller.workloads.containers.inventory import ContainerInventory, F
 from skep.controller.workloads.containers.launch import connect_networks, with_data_files
 from skep.controller.workloads.ownership import OwnerProbe, adopted_name, owner_from_name
 from skep.model import placeholders
-from skep.model.engine import ClusterKind, ClusterSnapshot, Container
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Container
+from skep.model.docker.images import is_of_tag
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -20,13 +21,12 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject
 from skep.model.phrases import CONTAINER_CREATED, CONTAINER_REMOVED, NAME_CONFLICT
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
-from skep.model.spec_time import spec_ms_of
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
+from skep.model.swarm.spec_time import spec_ms_of
 from skep.planner.render import anonymous_volumes, container_spec, service_spec
 from skep.planner.render.container_spec import STOPPED_SUFFIX, image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 from skep.controller.workloads.containers.engine_listings import LISTING_S
 from skep.controller.workloads.containers.inventory import Found, Listing
 from skep.controller.workloads.ownership import OwnerProbes
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import NotReadyError, RejectedError, SkepError
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Port, WorkloadSpec

@@ -37,10 +37,10 @@ from skep.controller.workloads.containers.inventory import (
     ContainerInventory,
     UnlistedContainers,
 )
-from skep.model.engine import ClusterKind, ClusterSnapshot, Image
+from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Image
+from skep.model.docker.images import same_image
+from skep.model.docker.lookups import RegistryError
 from skep.model.errors import BugError, SkepError
-from skep.model.images import same_image
-from skep.model.lookups import RegistryError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import FEW_ENGINES, Desired, Limits, Record
 from skep.planner.members import PROVEN_S, lasting_s

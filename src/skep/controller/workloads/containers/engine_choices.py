@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection
 
-from skep.model.engine import ClusterSnapshot, EngineState
+from skep.model.docker.engine import ClusterSnapshot, EngineState
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Sources
 from skep.planner.render import container_spec

@@ -7,7 +7,7 @@ from functools import partial
 
 from skep.controller.clusters.static import PROBE_WAIT_S, StaticClusters
 from skep.controller.loop import cohorts
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import SkepError
 from skep.planner.render.service_spec import STATE_LABEL
 

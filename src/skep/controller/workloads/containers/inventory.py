@@ -15,7 +15,7 @@ from skep.controller.loop import cohorts
 from skep.controller.workloads.containers.engine_choices import EngineChoices
 from skep.controller.workloads.containers.engine_listings import NO_LISTING, EngineListings, ListingCalls, WholeListing
 from skep.controller.workloads.containers.kept_volumes import KeptVolumes
-from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
+from skep.model.docker.engine import KILLED_CODE, ClusterSnapshot, Container
 from skep.model.errors import UnavailableError
 from skep.model.state import Life
 from skep.planner.render import container_spec, service_spec

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from skep.model.engine import Container
+from skep.model.docker.engine import Container
 from skep.model.errors import NotFoundError, NotReadyError
 from skep.model.json import JsonObject, value_at
 from skep.model.stack import NAMESPACE_LABEL

@@ -24,7 +24,9 @@ from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
-from skep.model.engine import WANTED_STATES, Service, Task, is_job
+from skep.model.docker.engine import WANTED_STATES, Service, Task, is_job
+from skep.model.docker.images import ALIAS_PREFIX, is_id
+from skep.model.docker.swarm_errors import is_failed_pull
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -35,11 +37,12 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.images import ALIAS_PREFIX, is_id
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Cause, NoteKind, Reason
-from skep.model.service_drain import (
+from skep.model.spec import Key
+from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
+from skep.model.swarm.service_drain import (
     UNDONE_LABEL,
     excluded_nodes,
     halts_on_failure,
@@ -47,14 +50,11 @@ from skep.model.service_drain import (
     with_nodes_allowed,
     with_nodes_excluded,
 )
-from skep.model.service_stop import is_stopped, with_stop, without_bar, without_stop
-from skep.model.service_update import LOGIN_LABEL, Login, has_completed, has_ended, replaces_tasks, wants_renewal
-from skep.model.spec import Key
-from skep.model.spec_time import spec_ms_of
-from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
-from skep.model.swarm_errors import is_failed_pull
+from skep.model.swarm.service_stop import is_stopped, with_stop, without_bar, without_stop
+from skep.model.swarm.service_update import LOGIN_LABEL, Login, has_completed, has_ended, replaces_tasks, wants_renewal
+from skep.model.swarm.spec_time import spec_ms_of
 from skep.model.unsaved import Fill
-from skep.model.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
+from skep.model.volumes.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
 from skep.planner.pulls import explain_pull
 from skep.planner.render import left_fields, service_spec, stack_service
 from skep.planner.render.service_spec import (

@@ -41,13 +41,13 @@ from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
+from skep.model.docker.images import is_of_tag, same_image
 from skep.model.errors import BugError, NotFoundError, NotReadyError, UnavailableError
-from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import LeftField
 from skep.model.state import Desired, Limits, Record
-from skep.model.volumes import kept_volumes
+from skep.model.volumes.volumes import kept_volumes
 from skep.planner.members import lasting_s
 from skep.planner.render import left_fields, service_spec
 from skep.planner.render.docker_limits import newer_fields, swarm_refusal, version_refusal

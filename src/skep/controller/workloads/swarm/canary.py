@@ -7,7 +7,7 @@ can be held back within a service, so the canary runs as a separate service.
 from collections.abc import Awaitable, Callable
 
 from skep.controller.workloads.swarm.status import error_of
-from skep.model.engine import EXITED_STATES, Node, Task
+from skep.model.docker.engine import EXITED_STATES, Node, Task
 from skep.model.json import Json, JsonObject, map_strings, object_at
 from skep.model.placeholders import with_workload
 from skep.model.spec import WorkloadSpec

@@ -6,10 +6,10 @@ The ledger remembers the completion, so it outlives the tasks, their node and th
 from collections.abc import Sequence
 from dataclasses import replace
 
-from skep.model.engine import Service, Task
-from skep.model.service_update import last_tasks
+from skep.model.docker.engine import Service, Task
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Health, Member, Observed, Record
+from skep.model.swarm.service_update import last_tasks
 from skep.planner.render.left_fields import is_scheduled
 from skep.planner.render.service_spec import LEFT_SO, serves, spec_fields
 

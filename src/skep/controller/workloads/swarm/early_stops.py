@@ -1,7 +1,8 @@
 """Sends a container its stop signal ahead of Swarm, and sees its end before Swarm reports it.
 
 A node that is told to stop a task waits for 1 s, withdraws its address, sleeps for 2 s, and only then sends the signal,
-even if the container is shutting down already. So only the programs of `model/stop_signals.py` are signalled early.
+even if the container is shutting down already. So only the programs of `model/swarm/stop_signals.py` are signalled
+early.
 
 Swarm restarts nothing, because it has the stop by then, or the task is a job. It also keeps the grace period: skep
 never kills.
@@ -13,10 +14,10 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.controller.workloads.swarm.memory_kills import REMEMBERED_MAX
-from skep.model.engine import EXITED_STATES, Node, Service, Task
+from skep.model.docker.engine import EXITED_STATES, Node, Service, Task
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.json import value_at
-from skep.model.stop_signals import tolerates_second_signal
+from skep.model.swarm.stop_signals import tolerates_second_signal
 from skep.ports import NEVER_KILL, Engine, ListsProcesses, can
 from skep.system.logs import log
 

@@ -10,10 +10,10 @@ from dataclasses import replace
 
 from skep.controller.workloads.swarm.memory_kills import REMEMBERED_MAX
 from skep.controller.workloads.swarm.status import place_of
-from skep.model.engine import Node, Service, Task
+from skep.model.docker.engine import Node, Service, Task
 from skep.model.errors import SkepError
-from skep.model.service_update import last_tasks
 from skep.model.spec import Restart
+from skep.model.swarm.service_update import last_tasks
 from skep.ports import Clock, Engine
 
 ASK_TIMEOUT_S = 5.0

@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from skep.controller.workloads.swarm.memory_kills import INSPECT_TIMEOUT_S, REMEMBERED_MAX
 from skep.controller.workloads.swarm.status import EXITED_UNHEALTHY, exit_reason
 from skep.controller.workloads.swarm.workload import ServiceWorkload
-from skep.model.engine import Container, Node, Task
+from skep.model.docker.engine import Container, Node, Task
+from skep.model.docker.swarm_errors import is_unhealthy, lacks_program
 from skep.model.errors import SkepError, shortened
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import START_PERIOD_S
 from skep.model.state import Member
-from skep.model.swarm_errors import is_unhealthy, lacks_program
 from skep.ports import Clock, Engine
 from skep.specs.hidden_values import HiddenValues
 

@@ -9,12 +9,12 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
 from skep.controller.repository.image_digests import settled_image
 from skep.controller.repository.specs import SpecCatalog
+from skep.model.docker.images import alias, is_id, is_of_tag, same_image
 from skep.model.errors import SkepError
-from skep.model.images import alias, is_id, is_of_tag, same_image
-from skep.model.nodes import GROUP_LABEL
 from skep.model.plan import Cause
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import Life
+from skep.model.swarm.nodes import GROUP_LABEL
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import is_readable, spec_of
 

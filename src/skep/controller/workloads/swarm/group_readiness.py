@@ -13,7 +13,7 @@ from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.image_digests import has_tag_moved
 from skep.controller.repository.revisions import revision_at, sized_like
 from skep.controller.workloads.swarm.group_images import GroupImages, lists
-from skep.model.images import same_image
+from skep.model.docker.images import same_image
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record

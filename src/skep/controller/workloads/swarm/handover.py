@@ -14,13 +14,13 @@ from dataclasses import replace
 from skep.controller.workloads.swarm.status import place_of
 from skep.controller.workloads.swarm.stops import unended
 from skep.controller.workloads.swarm.undo import SERVED_LABEL, undo_spec
-from skep.model.engine import ALIVE_STATES, WANTED_STATES, Node, Service, Task, constraints_of, is_global, is_job
+from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node, Service, Task, constraints_of, is_global, is_job
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at, value_at
-from skep.model.service_drain import UNDONE_LABEL, written_mounts
-from skep.model.service_stop import SAFE_GRACE_S, is_stopped, wants_tasks, with_bar, without_bar
-from skep.model.service_update import replaces_tasks
-from skep.model.volumes import is_single
+from skep.model.swarm.service_drain import UNDONE_LABEL, written_mounts
+from skep.model.swarm.service_stop import SAFE_GRACE_S, is_stopped, wants_tasks, with_bar, without_bar
+from skep.model.swarm.service_update import replaces_tasks
+from skep.model.volumes.volumes import is_single
 from skep.planner.render.constraints import node_meets
 from skep.planner.render.service_spec import NANOSECONDS, modes_differ
 from skep.ports import Engine

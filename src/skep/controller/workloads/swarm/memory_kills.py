@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.model.engine import Node, Task
+from skep.model.docker.engine import Node, Task
+from skep.model.docker.swarm_errors import is_killed
 from skep.model.errors import SkepError
 from skep.model.phrases import OUT_OF_MEMORY
-from skep.model.swarm_errors import is_killed
 from skep.ports import Engine
 
 INSPECT_TIMEOUT_S = 2.0

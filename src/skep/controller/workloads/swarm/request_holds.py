@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from skep.model.engine import Service, Task
+from skep.model.docker.engine import Service, Task
 from skep.model.json import JsonObject
 from skep.model.stack import ServiceOptions
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from skep.controller.repository.revisions import is_secret
 from skep.model.spec import Key, WorkloadSpec
-from skep.model.views import FieldView
+from skep.model.views.views import FieldView
 
 DRIFT_RETURNS = "DriftReturns"
 

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.controller.workloads.swarm.status import FAILED, current_run
-from skep.model.engine import ENDED_STATES, WANTED_STATES, Service, Task
+from skep.model.docker.engine import ENDED_STATES, WANTED_STATES, Service, Task
 from skep.model.json import value_at
-from skep.model.service_stop import is_stopped, with_bar
 from skep.model.state import Health, Member
+from skep.model.swarm.service_stop import is_stopped, with_bar
 from skep.planner.render.service_spec import SHELVED
 from skep.ports import Engine
 from skep.service_updates import send_update

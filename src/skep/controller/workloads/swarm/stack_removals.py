@@ -13,12 +13,12 @@ from skep.controller.repository.specs import SpecCatalog
 from skep.controller.repository.stack_history import stack_of
 from skep.controller.workloads.swarm.actuator import Timers, service_named
 from skep.controller.workloads.swarm.workload import ServiceWorkload
-from skep.model.engine import Service
+from skep.model.docker.engine import Service
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key, Kind
-from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Record
+from skep.model.swarm.spec_time import spec_ms_of
 from skep.planner.render.service_spec import writes_to_data
 from skep.planner.stacks.deploy import removal_hold
 from skep.ports import Clock, Engine

@@ -35,19 +35,19 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
-from skep.model.builds import is_build
-from skep.model.engine import PinnedImage, Service, Task, is_job
+from skep.model.builds.builds import is_build
+from skep.model.docker.engine import PinnedImage, Service, Task, is_job
+from skep.model.docker.images import is_of_tag, repository, same_image
 from skep.model.errors import NotReadyError
-from skep.model.images import is_of_tag, repository, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_updating, with_nodes_excluded
-from skep.model.service_stop import is_stopped
-from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.stack import START_PERIOD_S
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Member, Observed, Phase, Record
+from skep.model.swarm.service_drain import UNDONE_LABEL, halts_on_failure, is_updating, with_nodes_excluded
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.swarm.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
+from skep.model.swarm.spec_time import spec_ms_of, time_label
 from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
 from skep.planner.members import PROVEN_S
 from skep.planner.pulls import slow_pull

@@ -19,14 +19,14 @@ from enum import Enum, auto
 from skep.controller.workloads.swarm.status import UNDONE, current_run, place_of
 from skep.controller.workloads.swarm.undo import STARTED_WITHIN_S
 from skep.controller.workloads.swarm.workload import ServiceWorkload
-from skep.model.engine import EXITED_STATES, WANTED_STATES, Service, Task
+from skep.model.docker.engine import EXITED_STATES, WANTED_STATES, Service, Task
+from skep.model.docker.swarm_errors import START_ATTEMPTS, is_start_race
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, object_at, value_at
-from skep.model.service_drain import UNDONE_LABEL, is_halted
-from skep.model.service_stop import is_stopped
-from skep.model.service_update import last_tasks, may_complete
 from skep.model.state import Health, Observed
-from skep.model.swarm_errors import START_ATTEMPTS, is_start_race
+from skep.model.swarm.service_drain import UNDONE_LABEL, is_halted
+from skep.model.swarm.service_stop import is_stopped
+from skep.model.swarm.service_update import last_tasks, may_complete
 from skep.planner.render.left_fields import is_scheduled
 from skep.planner.render.service_spec import RACED, REPEATS_LABEL, monitor_s
 from skep.planner.render.stack_service import update_spec

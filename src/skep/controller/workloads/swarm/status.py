@@ -10,13 +10,8 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise, takewhile
 
-from skep.model.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
-from skep.model.json import value_at
-from skep.model.plan import Cause, NoteKind
-from skep.model.service_drain import is_halted
-from skep.model.spec import Restart, WorkloadSpec
-from skep.model.state import Crash, Exit
-from skep.model.swarm_errors import (
+from skep.model.docker.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Node, Service, Task
+from skep.model.docker.swarm_errors import (
     NODE_DIED_CODE,
     blames_constraints,
     blames_host_port,
@@ -26,6 +21,11 @@ from skep.model.swarm_errors import (
     is_failed_start,
     is_node_fault,
 )
+from skep.model.json import value_at
+from skep.model.plan import Cause, NoteKind
+from skep.model.spec import Restart, WorkloadSpec
+from skep.model.state import Crash, Exit
+from skep.model.swarm.service_drain import is_halted
 from skep.planner.explain.object_problems import listing
 from skep.planner.members import LASTING_MAX_S
 from skep.planner.render.constraints import is_open, may_run

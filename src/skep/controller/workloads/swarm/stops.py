@@ -1,13 +1,13 @@
-"""Decides whether a service has stopped, from its spec and its tasks. `model/service_stop.py` builds the stop."""
+"""Decides whether a service has stopped, from its spec and its tasks. `model/swarm/service_stop.py` builds the stop."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
 from skep.controller.workloads.swarm.status import FAILED
-from skep.model.engine import ENDED_STATES, WANTED_STATES, Node, Service, Task
-from skep.model.service_stop import is_barred, is_stopped, wants_tasks
-from skep.model.service_update import has_ended, last_tasks, may_complete
+from skep.model.docker.engine import ENDED_STATES, WANTED_STATES, Node, Service, Task
 from skep.model.state import Health, Life, Member
+from skep.model.swarm.service_stop import is_barred, is_stopped, wants_tasks
+from skep.model.swarm.service_update import has_ended, last_tasks, may_complete
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.left_fields import is_scheduled
 

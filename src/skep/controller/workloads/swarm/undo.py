@@ -8,11 +8,11 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.workloads.swarm.status import UNDONE, place_of
-from skep.model.engine import EXITED_STATES, WANTED_STATES, Service, Task
+from skep.model.docker.engine import EXITED_STATES, WANTED_STATES, Service, Task
+from skep.model.docker.swarm_errors import is_own_exit
 from skep.model.json import Json, JsonObject, object_at, value_at
-from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
-from skep.model.swarm_errors import is_own_exit
+from skep.model.swarm.service_drain import UNDONE_LABEL
 from skep.planner.render.service_spec import FIELDS_LABEL, modes_differ, tolerates_failures
 from skep.ports import Clock, Engine
 

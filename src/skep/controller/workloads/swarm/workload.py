@@ -10,12 +10,12 @@ from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
 from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
-from skep.model.engine import Service, hosts_for
+from skep.model.docker.engine import Service, hosts_for
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.lifecycle import Restarted
-from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import LeftField
+from skep.model.swarm.service_drain import UNDONE_LABEL
 from skep.planner.render import left_fields, service_adoption, service_spec
 from skep.planner.render.service_spec import FINGERPRINT_LABEL, FORMAT, RESTART_LABEL
 from skep.ports import Engine

@@ -1,0 +1,1 @@
+"""Reads and writes the values that users type: durations, sizes, schedules, time zones and IP addresses."""

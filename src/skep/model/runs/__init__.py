@@ -1,0 +1,1 @@
+"""The runs of jobs, and their schedules. Start at `runs.py`."""

@@ -1,0 +1,1 @@
+"""The data that the API shows. The fields are its JSON fields, and the docstrings its descriptions."""

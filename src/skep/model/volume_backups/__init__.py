@@ -1,0 +1,1 @@
+"""The backups, restores and moves of volumes. Start at `transfers.py`."""
