@@ -33,7 +33,7 @@ from tests.engines.host import HostEngine, host_engine
 
 from bench.lab import ROOT, SKEP, MeasurementError, UnixConnection, ask, compare, run, timed, until
 from bench.relay import Relay, relay
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 
 ROUNDS = 5
 RATIOS_MAX = {10: 1.25, 30: 1.15}

@@ -9,7 +9,7 @@ import json
 import sys
 
 from bench.lab import ROOT, Lab, Swarm, compare, lab, run, timed, until
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 
 ROUNDS = 7
 RATIO_MAX = 1.05

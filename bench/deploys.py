@@ -26,7 +26,7 @@ from tests.sim.loop import InlineThreads, run
 from bench.scale import resident_mib
 from bench.table import Row, told
 from skep.api.app import create_api
-from skep.cli.wait import poll_pause_s
+from skep.cli.waits.wait import poll_pause_s
 from skep.model.docker.engine import Service, Task
 from skep.model.stacks.stack_objects import ClusterObject, ObjectKind
 from skep.server.daemon import keep_pauses_short

@@ -39,7 +39,7 @@ from bench.containers import copy_image, exchange
 from bench.lab import SKEP, MeasurementError, UnixConnection, ask, run, timed, until
 from bench.relay import Relay, relay
 from bench.table import Row, told
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 
 NAME = "bench"
 VERSION = "bench.version"

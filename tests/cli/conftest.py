@@ -16,10 +16,10 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterat
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("NO_COLOR", "")  # set, so that it is as before afterwards, whatever --no-color makes of it
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "no-plugins"))
-    monkeypatch.setattr("skep.cli.completion.ASK_S", DEADLINE_S)  # a busy host must not empty a completion
-    monkeypatch.setattr("skep.cli.client.NOTICE_S", DEADLINE_S)  # nor add a line to stderr
-    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", DEADLINE_S)
-    monkeypatch.setattr("skep.cli.revisions.HISTORY_TIMEOUT_S", DEADLINE_S)
+    monkeypatch.setattr("skep.cli.grammar.completion.ASK_S", DEADLINE_S)  # a busy host must not empty a completion
+    monkeypatch.setattr("skep.cli.connection.client.NOTICE_S", DEADLINE_S)  # nor add a line to stderr
+    monkeypatch.setattr("skep.cli.views.last_output.LAST_LINES_TIMEOUT_S", DEADLINE_S)
+    monkeypatch.setattr("skep.cli.waits.revisions.HISTORY_TIMEOUT_S", DEADLINE_S)
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
     yield

@@ -8,7 +8,7 @@ from textwrap import fill
 
 import click
 
-from skep.cli.command_table import (
+from skep.cli.grammar.command_table import (
     COMMANDS,
     CONNECTION,
     DRY_RUN,
@@ -19,8 +19,8 @@ from skep.cli.command_table import (
     WAITS,
     WHY,
 )
-from skep.cli.parameters import Command
-from skep.cli.parser import TableCommand, folder_option, summary
+from skep.cli.grammar.parameters import Command
+from skep.cli.grammar.parser import TableCommand, folder_option, summary
 
 PAGE = Path(__file__).parents[2] / "docs/reference/commands.md"
 COMMON = (DRY_RUN, IF_GENERATION, WHY, *WAITS, OUTPUT)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import server_list
+from skep.cli.connection import server_list
 from tests.e2e.waiting import eventually
 from tests.engines.sshd import Sshd, sshd
 from tests.server_thread import DEADLINE_S

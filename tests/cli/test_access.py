@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import server_list  # noqa: F401 - the other user may be unable to read the source
 from skep.cli.commands import status  # noqa: F401 - the other user may be unable to read the source
-from skep.cli.find_server import socket_path
+from skep.cli.connection import server_list  # noqa: F401 - the other user may be unable to read the source
+from skep.cli.connection.find_server import socket_path
 from skep.system import server_socket
 from tests.cli.shell import Result, run_skep
 from tests.other_user import as_somebody_else

@@ -12,9 +12,9 @@ from tests.cli.terminal import ENTER, Terminal
 
 PROGRAM = """
 import asyncio, pathlib, sys, time
-from skep.cli.board import brief_progress
+from skep.cli.terminal.board import brief_progress
 from skep.cli.install.terminal import Terminal
-from skep.cli.wait import ProgressLine, open_progress
+from skep.cli.waits.wait import ProgressLine, open_progress
 from skep.model.errors import SkepError
 
 console = Terminal(is_confirmed=False)

@@ -1,6 +1,6 @@
 """Lines of what becomes of members, and their totals."""
 
-from skep.cli.changes import details, total
+from skep.cli.reports.changes import details, total
 
 
 def _effect(effect: str, count: int, what: str = "machine", *members: str) -> dict[str, object]:

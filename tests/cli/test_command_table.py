@@ -6,9 +6,9 @@ from inspect import signature
 import click
 import pytest
 
-from skep.cli import parser
-from skep.cli.command_table import COMMANDS, CONNECTION, SECTIONS
-from skep.cli.parameters import Command
+from skep.cli.grammar import parser
+from skep.cli.grammar.command_table import COMMANDS, CONNECTION, SECTIONS
+from skep.cli.grammar.parameters import Command
 from skep.settings import SETTINGS
 from tests.cli.shell import run_skep
 

@@ -8,8 +8,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep import __version__
-from skep.cli.command_table import COMMANDS
-from skep.cli.parameters import Command
+from skep.cli.grammar.command_table import COMMANDS
+from skep.cli.grammar.parameters import Command
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
@@ -90,7 +90,7 @@ def test_version_tells_the_client_from_the_server(shell: Shell) -> None:
 
 def test_another_version_gets_one_warning(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     usual = shell.skep("status")
-    monkeypatch.setattr("skep.cli.client.__version__", "99.0.0")
+    monkeypatch.setattr("skep.cli.connection.client.__version__", "99.0.0")
     result = shell.skep("status")
     assert (result.code, result.out) == (0, usual.out)
     assert result.err.count("warning") == 1
@@ -98,7 +98,7 @@ def test_another_version_gets_one_warning(shell: Shell, monkeypatch: pytest.Monk
 
 
 def test_a_field_that_another_version_lacks_is_no_internal_error(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skep.cli.client.Client._exchange", lambda *_: Response(200, {}, b"{}"))
+    monkeypatch.setattr("skep.cli.connection.client.Client._exchange", lambda *_: Response(200, {}, b"{}"))
     result = shell.skep("workload", "describe", "web")
     assert result.code == 1
     assert "the response lacks the field" in result.err

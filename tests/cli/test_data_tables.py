@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.output import Table
+from skep.cli.terminal.output import Table
 from skep.model.stack_backups.stack_transfers import Proof, StackBackupsView
 from skep.model.views.volume_views import VolumeListView
 from tests.api.front_double import FrontDouble

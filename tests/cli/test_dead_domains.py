@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from skep.cli import dead_domains
-from skep.cli.dead_domains import dead_domain_lines
-from skep.cli.errors import CommandError
+from skep.cli.terminal.errors import CommandError
+from skep.cli.waits import dead_domains
+from skep.cli.waits.dead_domains import dead_domain_lines
 
 
 def url(state: str) -> dict[str, str]:

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from skep.cli.describe import advice_for, description
-from skep.cli.output import Table
-from skep.cli.tables import replicas, state_of
+from skep.cli.terminal.output import Table
+from skep.cli.views.describe import advice_for, description
+from skep.cli.views.tables import replicas, state_of
 from skep.controller.loop.reconciler import LastReconcile
 from skep.controller.repository.revisions import begin
 from skep.controller.status.replica_views import Now

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import source_tables, stack_tables, tables, volume_tables
-from skep.cli.command_table import COMMANDS
 from skep.cli.commands import certs, clusters, leader, nodes, plugins
-from skep.cli.output import Table
-from skep.cli.tables import PROBLEM_STATES
+from skep.cli.grammar.command_table import COMMANDS
+from skep.cli.terminal.output import Table
+from skep.cli.views import source_tables, stack_tables, tables, volume_tables
+from skep.cli.views.tables import PROBLEM_STATES
 from skep.model.plan import NoteKind
 from skep.model.state import ConditionType
 from tests.cli import reference

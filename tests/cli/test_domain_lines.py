@@ -1,6 +1,6 @@
 """The lines that say whether each domain answers."""
 
-from skep.cli.domain_lines import domain_lines
+from skep.cli.views.domain_lines import domain_lines
 
 
 def proxies(*answers: bool) -> list[dict]:

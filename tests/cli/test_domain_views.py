@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from skep.cli import stack_tables, tables
-from skep.cli.client import Client
 from skep.cli.commands import stacks
 from skep.cli.commands.status import status
-from skep.cli.describe import description
+from skep.cli.connection.client import Client
 from skep.cli.top.screen import Screen, complete_frame
 from skep.cli.top.state import Overview, State
 from skep.cli.top.text import text_of
+from skep.cli.views import stack_tables, tables
+from skep.cli.views.describe import description
 from skep.model.domains.domain_history import DomainHistoryView, Outage
 from skep.model.domains.urls import DomainView
 from skep.model.views.overview import RemovedItems

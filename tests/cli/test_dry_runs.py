@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.tables import objects
+from skep.cli.views.tables import objects
 from tests.api.running import Running, running
 from tests.api.whole import LateFront
 from tests.cli.shell import Shell

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.errors import ConnectionLostError, NoServerError, ServerRefusalError
-from skep.cli.event_stream import EventStream
+from skep.cli.connection.client import Client
+from skep.cli.connection.event_stream import EventStream
+from skep.cli.terminal.errors import ConnectionLostError, NoServerError, ServerRefusalError
 from skep.system import blocking_http
 from tests.api.running import Running
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli import parser
-from skep.cli.completion import complete_names
+from skep.cli.grammar import parser
+from skep.cli.grammar.completion import complete_names
 from skep.model.docker.exec import ExecRequest
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key

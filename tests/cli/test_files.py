@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError
-from skep.cli.spec_files import read_files
+from skep.cli.inputs.spec_files import read_files
+from skep.cli.terminal.errors import CommandError
 from tests.cli.shell import PROGRAM, Shell
 from tests.other_user import as_somebody_else
 

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.forward import session
 from skep.cli.forward.forwarder import LOOPBACK, listening
-from skep.cli.values import PortPair, port_pair
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.values import PortPair, port_pair
 from skep.controller.operations.forward_sessions import Hold
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.swarm.forward import ForwardTarget

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.hints import COMMAND_HINTS
+from skep.cli.grammar.hints import COMMAND_HINTS
 from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, exit_code, run_skep
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.cli.api_requests import api_request, quoted
+from skep.cli.connection.api_requests import api_request, quoted
 from skep.system import blocking_http
 from skep.system.blocking_http import Response, ResponseError, Stream, exchange
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.cli.image_names import image_change
+from skep.cli.views.image_names import image_change
 
 LONG = "registry.example.org/some-team"
 OLD = "@sha256:" + "a" * 64

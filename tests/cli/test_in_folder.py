@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 
 from skep.api.listeners.unix_sockets import caller_uid
-from skep.cli import server_list, ssh_client
-from skep.cli.completion import complete_names
-from skep.cli.find_server import find_client
+from skep.cli.connection import server_list, ssh_client
+from skep.cli.connection.find_server import find_client
+from skep.cli.connection.polling import poll
+from skep.cli.grammar.completion import complete_names
 from skep.cli.install import servers
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.stacks.options import NO_OPTIONS
 from skep.cli.install.terminal import Terminal as Console
-from skep.cli.polling import poll
 from skep.installation.folder import Folder
 from skep.installation.server_settings import FolderSettings
 from skep.system.server_socket import SUDO_NAME

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
-from skep.cli.output import json_lines, yaml_lines
+from skep.cli.terminal.output import json_lines, yaml_lines
 
 ODD = ["", "no", "On", "1.5", "0x1f", "2026-11-22", "a: b", "a:", "- a", "# a", "a #b", " a", "a ", "~", "<<", "null"]
 ODD += [

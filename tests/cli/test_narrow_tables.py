@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from skep.cli.narrow_tables import narrowed
-from skep.cli.output import Table
+from skep.cli.terminal.narrow_tables import narrowed
+from skep.cli.terminal.output import Table
 
 TABLE = Table(
     ("NAME", "PORTS", "BUILD", "ERROR"),

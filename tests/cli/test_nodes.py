@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import complete_names
+from skep.cli.grammar.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key
 from skep.model.views.views import ClusterView, DrainEffectView, MemberView, NodeListView

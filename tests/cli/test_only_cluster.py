@@ -5,8 +5,8 @@ from typing import Any
 import click
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.only_cluster import named_or_only
+from skep.cli.connection.client import Client
+from skep.cli.connection.only_cluster import named_or_only
 
 
 def client_of(monkeypatch: pytest.MonkeyPatch, *clusters: str) -> Client:

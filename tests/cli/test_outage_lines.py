@@ -1,7 +1,7 @@
 """The outages and waits that `skep status` names."""
 
-from skep.cli.domain_lines import domain_lines, domains, last_wait, outage_lines, verdict, wait_lines
-from skep.cli.output import moment
+from skep.cli.terminal.output import moment
+from skep.cli.views.domain_lines import domain_lines, domains, last_wait, outage_lines, verdict, wait_lines
 from skep.model.domains.domain_history import DomainHistoryView, Outage, Wait
 from skep.model.domains.urls import DomainView, UrlState
 from tests.cli.top.domains import answering, url_of

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError, texts_of
-from skep.cli.find_server import socket_path
-from skep.cli.output import Table, age, localised, moment
-from skep.cli.tables import READY, REPLICAS
-from skep.cli.values import seconds
+from skep.cli.connection.find_server import socket_path
+from skep.cli.terminal.errors import CommandError, texts_of
+from skep.cli.terminal.output import Table, age, localised, moment
+from skep.cli.terminal.values import seconds
+from skep.cli.views.tables import READY, REPLICAS
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.phrases import UNCOUNTED, UNOBSERVED, UNREADABLE
 from skep.planner.explain.messages import UNSEEN

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 import click
 import pytest
 
-from skep.cli.command_table import COMMANDS
-from skep.cli.periods import parse_event_range, parse_period
-from skep.cli.values import parse_time_ns
+from skep.cli.grammar.command_table import COMMANDS
+from skep.cli.grammar.periods import parse_event_range, parse_period
+from skep.cli.terminal.values import parse_time_ns
 
 
 @pytest.fixture(autouse=True)

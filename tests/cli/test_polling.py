@@ -5,9 +5,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.cli import polling
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError
+from skep.cli.connection import polling
+from skep.cli.connection.client import Client
+from skep.cli.terminal.errors import CommandError, ConnectionLostError, NoServerError, ServerRefusalError
 
 DOWN, STALE = NoServerError("down"), "stale"
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.problem_lines import problem_lines
+from skep.cli.views.problem_lines import problem_lines
 from skep.model.state import Condition, ConditionType
 from skep.model.views.overview import Attention, ProblemView
 from tests.api.bodies import as_json

@@ -1,6 +1,6 @@
 """The requests of the last hour in `skep status`."""
 
-from skep.cli.request_lines import request_lines
+from skep.cli.views.request_lines import request_lines
 
 HOUR = {"domain": "shop.test", "total": 1204, "failed": 96, "minutes": 60, "isPartial": False, "cause": ""}
 UNREAD = {**HOUR, "domain": "a.test", "total": None, "failed": None, "minutes": 0, "cause": "no proxy"}

@@ -15,15 +15,16 @@ import pytest
 
 from skep import __version__
 from skep.api import gateway
-from skep.cli import event_polls, polling, server_list, wait
-from skep.cli.client import UNKNOWN_OUTCOME
 from skep.cli.commands import workload_logs
-from skep.cli.errors import CommandError, ConnectionLostError
-from skep.cli.event_stream import EventStream
-from skep.cli.find_server import find_client
+from skep.cli.connection import event_polls, polling, server_list
+from skep.cli.connection.client import UNKNOWN_OUTCOME
+from skep.cli.connection.event_stream import EventStream
+from skep.cli.connection.find_server import find_client
+from skep.cli.terminal.errors import CommandError, ConnectionLostError
 from skep.cli.top.feed import Feed
 from skep.cli.top.screen import Screen
 from skep.cli.top.text import text_of
+from skep.cli.waits import wait
 from skep.system.blocking_http import Response
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running
@@ -301,7 +302,7 @@ def test_a_slow_response_is_announced_once(tmp_path: Path, monkeypatch: pytest.M
         return Response(200, {"skep-version": __version__}, b"[]")
 
     client = find_client({"socket": f"{tmp_path}/s"})
-    monkeypatch.setattr("skep.cli.client.NOTICE_S", 0)
+    monkeypatch.setattr("skep.cli.connection.client.NOTICE_S", 0)
     monkeypatch.setattr(CommandError, "show", show)
     monkeypatch.setattr(client, "_exchange", respond)
     assert (client.get("/v1/groups"), client.get("/v1/stacks")) == ([], [])

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import complete_names
+from skep.cli.grammar.completion import complete_names
 from skep.model.errors import NotFoundError
 from skep.model.stack_backups.stack_transfers import (
     Proof,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import parser
+from skep.cli.grammar import parser
 from skep.model.spec import Key
 from skep.model.views.views import KeyView, MemberView
 from tests.api.front_double import STACK, WORKLOAD, FrontDouble

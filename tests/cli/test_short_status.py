@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from skep.cli.client import Client
 from skep.cli.commands.status import status
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.client import Client
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.model.domains.domain_history import DomainHistoryView, Outage
 from skep.model.domains.requests import RequestsView
 from skep.model.domains.urls import DomainView, UrlState

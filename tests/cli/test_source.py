@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.errors import ServerRefusalError
+from skep.cli.connection.client import Client
+from skep.cli.terminal.errors import ServerRefusalError
 from skep.model.errors import NotReadyError, SkepError, UnavailableError
 from skep.model.remarks import Remark
 from skep.model.source.commit import CommitInfo
@@ -38,7 +38,7 @@ NO_LEADER = NotReadyError("no server leads")
 
 @pytest.fixture(autouse=True)
 def quick_polls(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skep.cli.polling.POLL_S", 0)
+    monkeypatch.setattr("skep.cli.connection.polling.POLL_S", 0)
 
 
 @pytest.mark.parametrize(

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import ssh_client
-from skep.cli.errors import CommandError, NoServerError
-from skep.cli.find_server import find_client
+from skep.cli.connection import ssh_client
+from skep.cli.connection.find_server import find_client
+from skep.cli.terminal.errors import CommandError, NoServerError
 from skep.model.state import Event
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running, running
@@ -161,7 +161,7 @@ def test_a_refused_login_ends_a_wait_with_the_words_of_ssh(url: str, host: SshHo
 
 def test_a_login_that_hangs_is_ended_with_its_proxy(url: str, host: SshHost, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ssh_client, "LOGIN_S", 1)
-    monkeypatch.setattr("skep.cli.client.NOTICE_S", 0.5)
+    monkeypatch.setattr("skep.cli.connection.client.NOTICE_S", 0.5)
     host.configure(f"ProxyCommand env TEST_HOST={host.folder} sleep 1000")
     assert "the login took longer than 1 s" in run_skep("status", "--server", url).err
 

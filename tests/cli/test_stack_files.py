@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError
-from skep.cli.stack_files import is_stack_file
-from skep.cli.stack_reader import load_stack
+from skep.cli.inputs.stack_files import is_stack_file
+from skep.cli.inputs.stack_reader import load_stack
+from skep.cli.terminal.errors import CommandError
 from tests.cli.shell import PROGRAM, Result
 from tests.specs.compose.reading import container, web
 

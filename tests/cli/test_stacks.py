@@ -10,8 +10,11 @@ from typing import Any
 
 import pytest
 
-from skep.cli import parser, polling, stack_tables, wait
 from skep.cli.commands.stack_deploy import render
+from skep.cli.connection import polling
+from skep.cli.grammar import parser
+from skep.cli.views import stack_tables
+from skep.cli.waits import wait
 from skep.controller.kinds.stack import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.remarks import Remark
@@ -460,7 +463,7 @@ def test_a_failed_deploy_shows_the_reason_and_last_output(
 
 
 def test_a_release_that_fails_while_it_runs_shows_its_own_output(shell: Shell, front: StackFront, monkeypatch) -> None:
-    monkeypatch.setattr("skep.cli.wait.released_s", lambda *_: 2.0)
+    monkeypatch.setattr("skep.cli.waits.wait.released_s", lambda *_: 2.0)
     for text in ("the old version", "no such table", "the restored version"):
         front.containers.add("shop_web.1").write(text)
     front.script.append(_stack("failed", FAILED))

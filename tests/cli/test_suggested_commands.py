@@ -12,10 +12,10 @@ import click
 import pytest
 
 import skep
-from skep.cli import parser
-from skep.cli.command_table import COMMANDS, CONNECTION
-from skep.cli.parameters import Command
-from skep.cli.settings_flags import flags
+from skep.cli.grammar import parser
+from skep.cli.grammar.command_table import COMMANDS, CONNECTION
+from skep.cli.grammar.parameters import Command
+from skep.cli.grammar.settings_flags import flags
 from skep.model import suggest
 from skep.model.suggest import SiteKind
 

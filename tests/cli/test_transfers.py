@@ -10,8 +10,8 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.cli.completion import complete_names
-from skep.cli.values import restore_point
+from skep.cli.grammar.completion import complete_names
+from skep.cli.terminal.values import restore_point
 from skep.controller.repository.stack_workloads import workloads_of
 from skep.installation.selection import FOLDER_FLAG, with_site_commands
 from skep.model.errors import NotReadyError

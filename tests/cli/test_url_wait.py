@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from skep.cli import tables
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, StaleAnswerError
-from skep.cli.wait import Goal, wait_for
+from skep.cli.connection.client import Client
+from skep.cli.terminal.errors import CommandError, StaleAnswerError
+from skep.cli.views import tables
+from skep.cli.waits.wait import Goal, wait_for
 from skep.model.domains.urls import UrlState, UrlView
 from skep.model.views.views import KeyView, MemberView
 from tests.api.bodies import as_json
@@ -47,8 +47,10 @@ def test_only_a_new_and_confirmed_answer_ends_the_wait(capsys: pytest.CaptureFix
 
 
 def test_the_limit_fails_the_wait_with_cause_and_advice(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skep.cli.url_wait.ANSWER_S", 0)
-    monkeypatch.setattr("skep.cli.wait.last_outputs", lambda _, names, since_s: [f"The output of {', '.join(names)}"])
+    monkeypatch.setattr("skep.cli.waits.url_wait.ANSWER_S", 0)
+    monkeypatch.setattr(
+        "skep.cli.waits.wait.last_outputs", lambda _, names, since_s: [f"The output of {', '.join(names)}"]
+    )
     ending = r"HTTP 502\. Check the port\.\nNothing was rolled back.*\nThe output of web"
     with pytest.raises(CommandError, match=f"does not answer: {ending}"):
         wait(Leader([BAD]))

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.completion import complete_names
+from skep.cli.grammar.completion import complete_names
 from skep.model.spec import Key
 from skep.model.views.views import MemberView
 from skep.model.views.volume_views import VolumeChangeView, VolumeListView, VolumeView

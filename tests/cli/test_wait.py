@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 
 from skep import __version__
-from skep.cli.client import Client
 from skep.cli.commands.wait import wait
-from skep.cli.errors import CommandError, NoServerError
-from skep.cli.revisions import describe_superseding
-from skep.cli.values import duration
-from skep.cli.wait import Goal, judge, wait_for
+from skep.cli.connection.client import Client
+from skep.cli.terminal.errors import CommandError, NoServerError
+from skep.cli.terminal.values import duration
+from skep.cli.waits.revisions import describe_superseding
+from skep.cli.waits.wait import Goal, judge, wait_for
 from skep.model.formats.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
@@ -490,7 +490,7 @@ def test_waiting_ends_1_when_another_apply_took_the_place(
     shell: Shell, front: FrontDouble, web: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "skep.cli.revisions.describe_superseding",
+        "skep.cli.waits.revisions.describe_superseding",
         lambda history, generation, **_: f"after {generation}: {len(history)}",
     )
     front.script.extend([(GROUP, BUSY), (GROUP, replace(DONE, generation=6, observed_generation=6))])

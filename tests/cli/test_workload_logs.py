@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import Client
 from skep.cli.commands import workload_logs
-from skep.cli.errors import ServerRefusalError
-from skep.cli.event_stream import EventStream, Sent
-from skep.cli.periods import parse_period
+from skep.cli.connection.client import Client
+from skep.cli.connection.event_stream import EventStream, Sent
+from skep.cli.grammar.periods import parse_period
+from skep.cli.terminal.errors import ServerRefusalError
 from skep.model.errors import UnavailableError
 from skep.model.logs.logs import SECOND_NS
 from skep.model.spec import Key
@@ -257,7 +257,7 @@ def test_a_wait_shows_no_output_of_an_earlier_release(
 def test_describe_does_not_wait_for_a_hanging_node(
     shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skep.cli.last_output.LAST_LINES_TIMEOUT_S", 0.1)
+    monkeypatch.setattr("skep.cli.views.last_output.LAST_LINES_TIMEOUT_S", 0.1)
     first.exit(failed=True)
     first.hangs = True
     result = shell.skep("workload", "describe", "web")

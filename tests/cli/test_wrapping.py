@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.cli.errors import CommandError
-from skep.cli.output import say, tell
-from skep.cli.wrapping import broken
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import say, tell
+from skep.cli.terminal.wrapping import broken
 
 LONG = "The stack shop has no backup of its volume uploads"
 

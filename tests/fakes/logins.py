@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.install.logins import ServerLogins
 from skep.specs.endpoints import SshTarget
 

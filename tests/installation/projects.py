@@ -53,7 +53,7 @@ class Site:
 
     def type(self, *replies):
         """Let the next command run on a terminal, with these lines as its input."""
-        self._monkeypatch.setattr("skep.cli.interview.can_ask", lambda _: True)
+        self._monkeypatch.setattr("skep.cli.inputs.interview.can_ask", lambda _: True)
         typed = "".join(f"{reply}\n" for reply in replies)
         self._monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(typed.encode())))
 

@@ -20,9 +20,9 @@ from unittest.mock import AsyncMock, Mock
 import pyte
 import pytest
 
-from skep.cli import url_wait
 from skep.cli.install.machines import Machines
 from skep.cli.install.stacks import deploys
+from skep.cli.waits import url_wait
 from skep.installation.builds.bake import Bake
 from skep.installation.folder import Folder
 from skep.installation.scaffold import NewHost, Scaffold

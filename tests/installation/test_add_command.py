@@ -259,7 +259,7 @@ def test_a_refusal_writes_nothing(files: dict[str, str], flags: tuple[str, ...],
 
 @pytest.mark.parametrize(("replies", "code"), [(b"cod\ncode\ndata\nsettings\n", 0), (b"code\n", 1)])
 def test_a_terminal_asks_each_question(monkeypatch: pytest.MonkeyPatch, replies: bytes, code: int) -> None:
-    monkeypatch.setattr("skep.cli.interview.can_ask", lambda _: True)
+    monkeypatch.setattr("skep.cli.inputs.interview.can_ask", lambda _: True)
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(replies)))
     assert add(FILES).code == code
 

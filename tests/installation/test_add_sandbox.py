@@ -61,8 +61,8 @@ class Sandboxed(Site):
     def type(self, *replies, values=()):
         super().type(*replies)
         hidden = iter(values)
-        self._monkeypatch.setattr("skep.cli.add_sandbox.can_ask", lambda _: True)
-        self._monkeypatch.setattr("skep.cli.add_sandbox.read_optional", lambda _: next(hidden))
+        self._monkeypatch.setattr("skep.cli.inputs.add_sandbox.can_ask", lambda _: True)
+        self._monkeypatch.setattr("skep.cli.inputs.add_sandbox.read_optional", lambda _: next(hidden))
 
     def sandbox(self, name="staging"):
         [stack] = sandbox_reader(self.secrets.folder, self.secrets, "staging", name)()

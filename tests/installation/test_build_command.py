@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.builds import copy_builds
+from skep.cli.terminal.errors import CommandError
 from skep.installation.builds.bake import Bake
 from skep.model.builds.build_record import BuildRecord
 from skep.model.errors import RejectedError
@@ -52,7 +52,7 @@ def test_a_stack_without_builds_is_refused(
 def test_the_wait_ends_with_the_copies_and_names_absent_nodes(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skep.cli.polling.POLL_S", 0)
+    monkeypatch.setattr("skep.cli.connection.polling.POLL_S", 0)
     leader: Any = Leader("copying", "ready", "failed")
     copy_builds(leader, "prod", [BUILD])
     assert "build shop/web:b1 is on h1\nThese nodes get the builds once they are back: h3" in capsys.readouterr().out

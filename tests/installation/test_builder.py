@@ -11,11 +11,11 @@ from unittest.mock import patch
 import pytest
 
 from skep.cli.commands.install import _result
+from skep.cli.inputs.spec_files import apply_files, read_stack
+from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.install.builds import builds_of
 from skep.cli.install.source import Handover
 from skep.cli.install.terminal import Terminal
-from skep.cli.spec_files import apply_files, read_stack
-from skep.cli.stack_files import StackFlags
 from skep.installation.builds.bake import Bake
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.for_rebuild import RebuildBuilder

@@ -14,9 +14,9 @@ from urllib.parse import unquote
 import pytest
 
 from skep.certificates.ca import DAY_S, alternative_names, is_signed_by, read_certs, renewal_request
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
-from skep.cli.tls_client import TlsClient
+from skep.cli.connection.client import Client
+from skep.cli.connection.tls_client import TlsClient
+from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError
 from skep.installation.certificates import InstalledCertificates, revoked_names
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
@@ -61,7 +61,7 @@ class Servers(Client):
 def secrets(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Secrets:
     """The folder is the working directory."""
     use_home(tmp_path, monkeypatch)
-    monkeypatch.setattr("skep.cli.certificate_places.state_dir", lambda environ, uid: tmp_path / "state")
+    monkeypatch.setattr("skep.cli.inputs.certificate_places.state_dir", lambda environ, uid: tmp_path / "state")
     made = make_folder(tmp_path, workers=1)
     made.folder.settings_path.write_text(LISTEN)
     monkeypatch.chdir(made.folder.path)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.stack_reader import load_stack
+from skep.cli.inputs.stack_reader import load_stack
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.client import Client
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.stacks.options import NO_OPTIONS, StackOptions
 from skep.cli.install.terminal import Terminal
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from skep.cli.inputs.stack_reader import load_stack
 from skep.cli.install.source import ignore_warnings
-from skep.cli.stack_reader import load_stack
 from skep.installation.secrets import KEY_FILE_VARIABLE, Secrets
 from skep.installation.stack_files import read_stacks
 from skep.model.builds.build_record import BuildRecord, encode_records

@@ -6,12 +6,12 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.cli.errors import CommandError
+from skep.cli.inputs.stack_reader import load_stack
 from skep.cli.install.builds import builds_of
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.stack_reader import load_stack
+from skep.cli.terminal.errors import CommandError
 from skep.controller.stacks.deliveries import Deliveries
 from skep.installation.builds.builder import keys_digest
 from skep.installation.builds.records import FolderRecords

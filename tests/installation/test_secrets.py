@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.cli.completion import complete_names
+from skep.cli.grammar.completion import complete_names
 from skep.installation.secrets import STORE_KEY, VALUE_BYTES_MAX, Secrets, key_path, previous_files
 from skep.model.errors import RefusedError
 from tests.cli.shell import PROGRAM, Result, exit_code, run_skep

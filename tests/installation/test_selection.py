@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 import skep
-from skep.cli.command_table import COMMANDS
-from skep.cli.errors import CommandError
-from skep.cli.find_server import find_client
-from skep.cli.output import emit, say, tell
+from skep.cli.connection.find_server import find_client
+from skep.cli.grammar.command_table import COMMANDS
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, say, tell
 from skep.cli.top.text import text_of, wrap
 from skep.installation.folder import Folder
 from skep.installation.selection import FOLDER_FLAG, site_command, with_site_commands

@@ -10,13 +10,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from skep.cli.board import Board
-from skep.cli.errors import CommandError
-from skep.cli.failed_release import may_roll_back, ways_back
 from skep.cli.install.builds import builds_of
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.short.console import ShortTerminal
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.terminal.board import Board
+from skep.cli.terminal.errors import CommandError
+from skep.cli.waits.failed_release import may_roll_back, ways_back
 from skep.installation.builds.builder import is_outdated, keys_digest
 from skep.installation.builds.origins import Source
 from skep.model.builds.build_record import BuildRecord, image_of
@@ -118,8 +118,8 @@ class Shop:
 
 @pytest.fixture
 def shop(site: Site, monkeypatch: pytest.MonkeyPatch) -> Shop:
-    monkeypatch.setattr("skep.cli.wait.active_board", lambda: Mock(Board))
-    monkeypatch.setattr("skep.cli.wait.last_outputs", lambda _, names, *__, **___: [f"Output of {list(names)}"])
+    monkeypatch.setattr("skep.cli.waits.wait.active_board", lambda: Mock(Board))
+    monkeypatch.setattr("skep.cli.waits.wait.last_outputs", lambda _, names, *__, **___: [f"Output of {list(names)}"])
     for check in ("_require_installed", "_require_repositories"):  # no install has set this server up
         monkeypatch.setattr(ApiRelease, check, lambda _: None)
     return Shop(site)

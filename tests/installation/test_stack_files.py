@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.cli.inputs.spec_files import read_specs
+from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.install.source import converted_files
-from skep.cli.spec_files import read_specs
-from skep.cli.stack_files import StackFlags
 from skep.installation.folder import Folder
 from skep.installation.ignored import ignored_parts
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from skep.cli.commands.uninstall import open_work
-from skep.cli.errors import ServerRefusalError
 from skep.cli.main import main
+from skep.cli.terminal.errors import ServerRefusalError
 from skep.model.views.views import RecoveryView
 from skep.model.volume_backups.transfers import Transfer, TransferKind
 from skep.planner.installation.recovery import Recovery

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
-from skep.cli.find_server import socket_path
-from skep.cli.spec_files import read_files
-from skep.cli.stack_reader import load_stack
+from skep.cli.connection.find_server import socket_path
+from skep.cli.inputs.spec_files import read_files
+from skep.cli.inputs.stack_reader import load_stack
+from skep.cli.terminal.errors import CommandError
 from skep.infrakit.cli import log
 from skep.infrakit.cli.documents import read_document
 from skep.model.errors import InvalidError

@@ -178,7 +178,7 @@ STRINGS = {
     "Python": [
         "api/gateway.py:_await_attempt",
         "api/gateway.py:_wait_for_any",
-        "cli/ssh_client.py:_PROGRAM",
+        "cli/connection/ssh_client.py:_PROGRAM",
         "specs/compose/yaml_tree.py:value",
     ],
     "Perl": ["installation/hosts/build_watch.py:_WATCH", "system/ssh/host_control.py:_TRY_PORTS"],

@@ -13,9 +13,9 @@ import msgspec
 import pytest
 
 from skep.api.routes import exec as exec_route
-from skep.cli import host_visits
 from skep.cli.commands import web
 from skep.cli.forward import container_port
+from skep.cli.inputs import host_visits
 from skep.controller.groups.machine_login import READ_OUTPUT, with_login
 from skep.docker import exec as docker_exec
 from skep.docker import node_image

@@ -8,7 +8,7 @@ from hypothesis import HealthCheck as Noise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.cli.output import json_lines, yaml_lines
+from skep.cli.terminal.output import json_lines, yaml_lines
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
 from skep.model.spec import (

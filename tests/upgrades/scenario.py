@@ -9,8 +9,8 @@ import json
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from skep.cli.build_records import send_records
-from skep.cli.client import Client
+from skep.cli.connection.build_records import send_records
+from skep.cli.connection.client import Client
 from skep.cli.install.builds import builds_of, copy_builds
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions

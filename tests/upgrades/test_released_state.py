@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.install.stacks.plan import plan_stacks
 from skep.planner.installation.refusals import release_order
 from tests.conditions import until

@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import IO
 
-from skep.cli.errors import CommandError
+from skep.cli.terminal.errors import CommandError
 from skep.model.formats.sizes import size_text
 from skep.model.stack_backups.downloads import JOURNAL_SUFFIXES, Inventory
 from skep.specs.compose.paths import SQLITE

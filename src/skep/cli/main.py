@@ -10,14 +10,14 @@ from typing import cast
 import click
 
 from skep import __version__
-from skep.cli import parser
-from skep.cli.command_table import COMMANDS, CONNECTION, SERVERS, STARTS_A_SERVER
-from skep.cli.errors import CommandError, texts_of
-from skep.cli.find_server import find_client
-from skep.cli.hints import file_hint
-from skep.cli.output import drop_output, flush, printing
-from skep.cli.parameters import COMPLETION_VARIABLE, Command
-from skep.cli.service_names import resolve_service
+from skep.cli.connection.find_server import find_client
+from skep.cli.grammar import parser
+from skep.cli.grammar.command_table import COMMANDS, CONNECTION, SERVERS, STARTS_A_SERVER
+from skep.cli.grammar.hints import file_hint
+from skep.cli.grammar.parameters import COMPLETION_VARIABLE, Command
+from skep.cli.grammar.service_names import resolve_service
+from skep.cli.terminal.errors import CommandError, texts_of
+from skep.cli.terminal.output import drop_output, flush, printing
 from skep.installation.selection import (
     FOLDER_FLAG,
     forget_selection,

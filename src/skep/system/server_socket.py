@@ -1,6 +1,6 @@
 """Finds the server's socket, and explains why it cannot be opened.
 
-`cli/relay.py` runs this module on hosts with Python 3.8 and without skep.
+`cli/connection/relay.py` runs this module on hosts with Python 3.8 and without skep.
 """
 
 # pathlib raises for a folder that may not be entered, and for an unknown `~user`. Both are usual here.

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.installation.server_settings import read_settings
 from skep.model.restic.restic import HELPER_IMAGE

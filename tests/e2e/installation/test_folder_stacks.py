@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.cli.terminal.errors import CommandError
 from skep.installation.secrets import KEY_FILE_VARIABLE
 from skep.installation.stack_files import read_stacks
 from tests.cli.shell import Shell

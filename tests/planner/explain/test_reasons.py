@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli import parser
+from skep.cli.grammar import parser
 from skep.model.suggest import SiteKind
 from skep.model.views.overview import ProblemView
 from skep.planner.explain.object_problems import ObjectFacts, object_problems

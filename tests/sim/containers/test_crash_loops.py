@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.cli.wait import Goal, judge
+from skep.cli.waits.wait import Goal, judge
 from skep.model.spec import Key
 from skep.model.views.views import Caller, KeyView
 from tests.api.bodies import as_json

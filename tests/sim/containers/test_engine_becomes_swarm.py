@@ -1,6 +1,6 @@
 """Workloads of a plain Engine, after `docker swarm init` on that engine."""
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.spec import Key, Kind
 from skep.model.views.overview import Attention
 from skep.model.views.views import Caller

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.views.views import Caller

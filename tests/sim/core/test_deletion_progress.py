@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.views.views import KeyView
 from tests.api.bodies import as_json
 from tests.sim.controller import managers, simulation, workload

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import tables
+from skep.cli.views import tables
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.leadership import Host

@@ -15,9 +15,12 @@ import pyte
 import pytest
 
 from skep.api.app import create_api
-from skep.cli import dead_domains, main, polling, transfer_wait, volume_tables
+from skep.cli import main
 from skep.cli.commands import clean, nodes
+from skep.cli.connection import polling
 from skep.cli.install.repositories import deliver_repositories
+from skep.cli.views import volume_tables
+from skep.cli.waits import dead_domains, transfer_wait
 from skep.system.logs import log
 from tests.cli.shell import exit_code
 from tests.fakes.restic import REPOSITORY, writers

@@ -13,13 +13,15 @@ from typing import Any
 
 import pytest
 
-from skep.cli import last_output, polling, wait
-from skep.cli.errors import CommandError
+from skep.cli.connection import polling
+from skep.cli.inputs.spec_files import apply_files, read_stack
+from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.spec_files import apply_files, read_stack
-from skep.cli.stack_files import StackFlags
+from skep.cli.terminal.errors import CommandError
+from skep.cli.views import last_output
+from skep.cli.waits import wait
 from skep.installation.stack_files import folder_files
 from skep.model.installation.installed import ExpectedServers, RepositoryAccess
 from skep.model.restic.restic import HELPER_IMAGE

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import stack_tables
-from skep.cli.errors import CommandError
 from skep.cli.install.builds import announce_or_warn, builds_of
+from skep.cli.terminal.errors import CommandError
+from skep.cli.views import stack_tables
 from skep.controller.alerts.results import ResultFinder
 from skep.model.alerts import Topic
 from skep.model.builds.build_record import BuildRecord, encode_records, image_of

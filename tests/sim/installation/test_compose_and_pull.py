@@ -2,10 +2,10 @@
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.cli.terminal.errors import CommandError
 from skep.model.views.views import Caller
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, assert_no_work, laptop
 from tests.sim.stack_files import request

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.cli.terminal.errors import CommandError
 from tests.installation.folders import make_old
 from tests.sim.installation.test_folder_stacks import DEPLOYED, WEB, Laptop, laptop
 from tests.sim.installation.test_new_defaults import switch

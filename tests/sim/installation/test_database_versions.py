@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.terminal.errors import CommandError
 from skep.model.builds.builds import BUILD_PREFIX
 from skep.model.stacks.risks import Road
 from tests.sim.installation.roads import Roads, losses_in

@@ -5,12 +5,12 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
 from skep.cli.install.stacks.server import StackServer
+from skep.cli.terminal.errors import CommandError
 from skep.installation.builds.records import FolderRecords
 from skep.installation.server_settings import FolderSettings
 from skep.installation.stack_files import other_stacks, stack_reader

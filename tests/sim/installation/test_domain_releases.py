@@ -7,15 +7,15 @@ from typing import Any
 
 import pytest
 
-from skep.cli import url_wait
-from skep.cli.domain_lines import domain_lines
-from skep.cli.errors import CommandError
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.server import files_of
-from skep.cli.wait import Goal, wait_for
+from skep.cli.terminal.errors import CommandError
+from skep.cli.views.domain_lines import domain_lines
+from skep.cli.waits import url_wait
+from skep.cli.waits.wait import Goal, wait_for
 from skep.model.spec import Key
 from skep.planner.releases.trials import STAY_UP_S
 from skep.planner.urls.watch import PROXY_LAG_S

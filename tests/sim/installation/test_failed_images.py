@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
+from skep.cli.terminal.errors import CommandError
 from skep.model.builds.build_record import BuildRecord, encode_records, image_of
 from tests.sim.installation.test_folder_stacks import DEPLOYED, Laptop, laptop
 from tests.sim.stack_files import request

@@ -10,12 +10,13 @@ from typing import Any
 
 import pytest
 
-from skep.cli import polling, transfer_wait
 from skep.cli.commands import lifecycle
-from skep.cli.errors import CommandError
+from skep.cli.connection import polling
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.terminal.errors import CommandError
+from skep.cli.waits import transfer_wait
 from tests.sim.installation.data_site import Shown, run
 from tests.sim.installation.test_rebuild import Admin, new_site
 

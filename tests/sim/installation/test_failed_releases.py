@@ -6,10 +6,10 @@ from urllib.parse import parse_qsl
 
 import pytest
 
-from skep.cli.changes import report_changes
-from skep.cli.command_table import WAIT_S
-from skep.cli.errors import CommandError
+from skep.cli.grammar.command_table import WAIT_S
 from skep.cli.install.stacks.server import files_of
+from skep.cli.reports.changes import report_changes
+from skep.cli.terminal.errors import CommandError
 from skep.model.docker.images import unaliased
 from skep.model.docker.swarm_errors import START_ATTEMPTS
 from skep.model.installation.installed import Installed

@@ -13,13 +13,15 @@ import pytest
 from starlette.types import Message
 
 from skep.api.app import create_api
-from skep.cli import last_output, polling, wait
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ConnectionLostError, NoServerError
+from skep.cli.connection import polling
+from skep.cli.connection.client import Client
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
+from skep.cli.terminal.errors import CommandError, ConnectionLostError, NoServerError
+from skep.cli.views import last_output
+from skep.cli.waits import wait
 from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import read_stacks
 from skep.model.spec import Key

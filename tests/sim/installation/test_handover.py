@@ -11,16 +11,16 @@ from typing import Any
 
 import pytest
 
-from skep.cli import polling
 from skep.cli.commands import source as commands
 from skep.cli.commands.resume import resume
-from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
+from skep.cli.connection import polling
 from skep.cli.install import machines, source
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.terminal import Terminal
+from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError
 from skep.installation.surroundings import Preview
 from skep.model.source.commit import CommitStack
 from skep.model.source.source import SourceOptions

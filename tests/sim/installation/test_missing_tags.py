@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.plan import StacksPlan, plan_stacks
+from skep.cli.terminal.errors import CommandError
 from skep.model.docker.lookups import LookupFailure
 from tests.sim.installation.test_folder_stacks import Laptop, laptop
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.servers import SERVERS_PATH
+from skep.cli.terminal.errors import CommandError
 from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import InvalidError
 from tests.installation.folders import make_old

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
-from skep.cli.values import restore_time
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.values import restore_time
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG

@@ -7,13 +7,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from skep.cli import polling
 from skep.cli.commands.lifecycle import restart_stack, restart_workload
-from skep.cli.errors import CommandError
+from skep.cli.connection import polling
 from skep.cli.install.builds import builds_of
 from skep.cli.install.deploy import exchange_for
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.terminal.errors import CommandError
 from skep.controller.unsaved.search import FileSearch
 from skep.installation.builds.builder import keys_digest
 from skep.installation.server_settings import has_records_on_servers

@@ -4,15 +4,15 @@ from typing import Any
 
 import pytest
 
-from skep.cli import watched
 from skep.cli.commands import sets
 from skep.cli.commands.lifecycle import restart_stack
 from skep.cli.commands.stacks import rollback
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks import deploys
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
-from skep.cli.wait import Goal, wait_for
+from skep.cli.terminal.errors import CommandError
+from skep.cli.waits import watched
+from skep.cli.waits.wait import Goal, wait_for
 from skep.model.views.overview import Attention
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_domain_releases import Site, site

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
+from skep.cli.inputs.spec_files import read_stack
+from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
-from skep.cli.spec_files import read_stack
-from skep.cli.stack_files import StackFlags
+from skep.cli.terminal.errors import CommandError
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
 from skep.model.remarks import Severity
 from skep.model.stacks.risks import RiskKind, Road

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.terminal.errors import CommandError
 from skep.installation.stack_files import other_stacks
 from skep.model.stacks.risks import Road
 from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks

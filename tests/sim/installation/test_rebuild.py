@@ -15,13 +15,15 @@ from typing import Any
 
 import pytest
 
-from skep.cli import last_output, polling, wait
-from skep.cli.errors import CommandError
+from skep.cli.connection import polling
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.stacks import deploys
 from skep.cli.install.terminal import Terminal
-from skep.cli.values import restore_time
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.values import restore_time
+from skep.cli.views import last_output
+from skep.cli.waits import wait
 from skep.controller.installation import rebuild_gate
 from skep.installation.server_settings import FolderSettings
 from skep.model.installation.installation import HostState, Login

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
+from skep.cli.terminal.errors import CommandError
 from skep.model.docker.engine import Volume
 from skep.model.stacks.risks import Road
 from tests.fakes.restic import REPOSITORY

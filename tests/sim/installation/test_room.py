@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.repositories import deliver_repositories
+from skep.cli.terminal.errors import CommandError
 from skep.controller.disks.gauge import DiskGauge
 from skep.model.builds.build_record import BuildRecord, encode_records, image_of
 from skep.model.builds.builds import is_build

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.builds import loadable_builds
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
+from skep.cli.terminal.errors import CommandError
 from skep.controller.builds import backups
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.builds.build_record import BuildRecord, encode_records, image_of

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.builds import builds_of
 from skep.cli.install.leader import ApiLeader
 from skep.cli.install.machines import Machines
@@ -18,6 +17,7 @@ from skep.cli.install.records import RecordExchange
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.terminal import Terminal
+from skep.cli.terminal.errors import CommandError
 from skep.installation.builds.records import FolderRecords
 from skep.installation.stack_files import stack_reader
 from skep.installation.surroundings import LackingBuildsError

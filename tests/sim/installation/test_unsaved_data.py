@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
+from skep.cli.terminal.errors import CommandError
 from skep.controller.unsaved.finds import LIST_S, Finds
 from skep.model.stacks.risks import Road
 from tests.fakes.restic import REPOSITORY

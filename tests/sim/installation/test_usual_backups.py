@@ -11,10 +11,10 @@ from typing import Any
 
 import pytest
 
-from skep.cli.errors import CommandError
 from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
+from skep.cli.terminal.errors import CommandError
 from skep.controller.repository.stack_history import policy_of
 from skep.installation.stack_files import read_stacks
 from skep.model.backup_policy import StackPolicy

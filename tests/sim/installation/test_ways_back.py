@@ -5,9 +5,9 @@ import shlex
 
 import pytest
 
-from skep.cli.command_table import WAIT_S
 from skep.cli.commands import stacks
-from skep.cli.errors import CommandError
+from skep.cli.grammar.command_table import WAIT_S
+from skep.cli.terminal.errors import CommandError
 from skep.model.installation.installed import Installed
 from skep.planner.alerts.text import text_of
 from tests.fakes.restic import REPOSITORY

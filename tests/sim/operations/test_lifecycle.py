@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.wait import Goal, ProgressLine, judge
+from skep.cli.waits.wait import Goal, ProgressLine, judge
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.lifecycle import Verb
 from skep.model.spec import Key

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.cli.wait import Goal
+from skep.cli.waits.wait import Goal
 from skep.model.errors import RefusedError
 from skep.model.lifecycle import Verb
 from tests.sim.container_farm import Farm, farmed

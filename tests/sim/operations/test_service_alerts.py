@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.tables import shown_state
+from skep.cli.views.tables import shown_state
 from skep.controller.control_plane import ControlPlane
 from skep.controller.workloads.swarm import completions
 from skep.model.json import object_at

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.views.views import Caller

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.errors import SpecRefusedError
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind

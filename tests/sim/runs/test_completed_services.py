@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.tables import DETAIL, STATE
+from skep.cli.views.tables import DETAIL, STATE
 from tests.api.bodies import as_json
 from tests.sim.controller import managers, workers, workload
 from tests.sim.recovery.test_restored_backups import Copy, backup, either_copy

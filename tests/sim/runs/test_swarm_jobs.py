@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.cli.tables import state_of
+from skep.cli.views.tables import state_of
 from skep.model.state import ConditionType
 from skep.model.views.views import Caller, KeyView
 from tests.api.bodies import as_json

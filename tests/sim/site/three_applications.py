@@ -11,8 +11,8 @@ import pytest
 from starlette.types import Message
 
 from skep.api.app import create_api
-from skep.cli.client import Client
 from skep.cli.commands.status import status
+from skep.cli.connection.client import Client
 from skep.model.docker.exec import ExecRequest
 from skep.model.domains.domains import router_name
 from skep.model.installation.installed import Installed, ServerReply

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.wait import Goal, ProgressLine, judge
+from skep.cli.waits.wait import Goal, ProgressLine, judge
 from skep.model.docker.images import unaliased
 from skep.model.spec import Key, Kind
 from skep.model.views.views import Caller

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.stack_tables import plan_lines
+from skep.cli.views.stack_tables import plan_lines
 from skep.model.docker.images import unaliased
 from skep.model.views.views import Caller
 from tests.api.bodies import as_json

@@ -1,4 +1,4 @@
-"""The commands. Each is a function that a row of `cli/command_table.py` names.
+"""The commands. Each is a function that a row of `cli/grammar/command_table.py` names.
 
 The function's docstring is the command's `--help` text, and its first line appears in the list of commands. Its
 parameters are the row's options and arguments, after a `Client` unless the row says `client=False`. It returns an exit

@@ -4,14 +4,14 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from skep.cli.add_report import next_step, print_addition, print_addition_summary, print_update, print_warnings
-from skep.cli.add_sandbox import add_sandbox
-from skep.cli.board import is_brief
 from skep.cli.commands.secrets import announce_format
-from skep.cli.errors import CommandError
-from skep.cli.interview import flag_answers, interview
-from skep.cli.output import say
-from skep.cli.proxy_report import update_proxy
+from skep.cli.inputs.add_sandbox import add_sandbox
+from skep.cli.inputs.interview import flag_answers, interview
+from skep.cli.reports.add_report import next_step, print_addition, print_addition_summary, print_update, print_warnings
+from skep.cli.reports.proxy_report import update_proxy
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import say
 from skep.installation.folder import Folder
 from skep.installation.projects.addition import plan_addition
 from skep.installation.projects.disk import open_project

@@ -4,13 +4,13 @@ import json
 import os
 from typing import Any
 
-from skep.cli.api_requests import with_reason
-from skep.cli.changes import report_changes, report_dry_run
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.api_requests import with_reason
+from skep.cli.connection.client import Client
+from skep.cli.inputs.spec_files import apply_files, read_files, read_specs, show_plans
+from skep.cli.inputs.stack_files import StackFlags
+from skep.cli.reports.changes import report_changes, report_dry_run
 from skep.cli.responses import ChangeView, PlanView
-from skep.cli.spec_files import apply_files, read_files, read_specs, show_plans
-from skep.cli.stack_files import StackFlags
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
 
 NOTHING_TO_DELETE = "Nothing to delete: the objects in these files do not exist."
 

@@ -3,16 +3,16 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from skep.cli import backup_lists
-from skep.cli.api_requests import quoted, volume_path
-from skep.cli.board import is_brief
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, moment, plain
+from skep.cli.connection.api_requests import quoted, volume_path
+from skep.cli.connection.client import Client
+from skep.cli.reports import backup_lists
 from skep.cli.responses import Transfer, TransferPlanView, VolumeHistoryView
-from skep.cli.saved_copies import opening_lines
-from skep.cli.transfer_requests import ASK_S, TransferRequests
-from skep.cli.volume_tables import removal_command, saving_command, short_id
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, flush, moment, plain
+from skep.cli.views.saved_copies import opening_lines
+from skep.cli.views.volume_tables import removal_command, saving_command, short_id
+from skep.cli.waits.transfer_requests import ASK_S, TransferRequests
 from skep.model.formats.sizes import size_text
 
 

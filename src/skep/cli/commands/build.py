@@ -5,16 +5,16 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.find_server import installed_servers
+from skep.cli.connection.client import Client
+from skep.cli.connection.find_server import installed_servers
+from skep.cli.connection.polling import reject_stale
 from skep.cli.install.builds import ancestry_warnings, builds_of, copy_builds
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.report import asking_to_commit
 from skep.cli.install.room import make_room
 from skep.cli.install.terminal import Terminal, interruptible
-from skep.cli.output import plain, say
-from skep.cli.polling import reject_stale
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.builds.records import FolderRecords
 from skep.installation.copies import outdated_copies

@@ -7,10 +7,10 @@ from typing import NotRequired, TypedDict
 
 from skep.certificates.ca import Use, wanted
 from skep.certificates.folder import CertificateFolder, ListedCertificate
-from skep.cli.certificate_places import note, open_certificates
 from skep.cli.commands.revocations import ask_servers
-from skep.cli.errors import CommandError
-from skep.cli.output import Table, emit, flush, show
+from skep.cli.inputs.certificate_places import note, open_certificates
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, emit, flush, show
 from skep.installation.certificates import CERTS, InstalledCertificates, brings_tls_files, revoked_names, tls_listen
 from skep.installation.folder import display_path
 from skep.settings.load import TLS_FILES

@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterator
 
 from skep.cli import responses
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import Table, age, emit, plain, show_whole
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
 from skep.cli.responses import CleaningView, NodeCleaningView
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, age, emit, plain, show_whole
 from skep.model.disks.disks import DiskUse
 from skep.model.formats.sizes import size_text
 

@@ -2,14 +2,14 @@
 
 import click
 
-from skep.cli import tables
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.only_cluster import named_or_only
-from skep.cli.output import Table, emit, plain, print_data, show, show_whole
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.only_cluster import named_or_only
 from skep.cli.responses import ClusterView, ExportView, NodeListView, NodeView, RecoveryView
-from skep.cli.tables import engines
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import Table, emit, plain, print_data, show, show_whole
+from skep.cli.views import tables
+from skep.cli.views.tables import engines
 from skep.installation.selection import site_command
 from skep.model.errors import did_you_mean
 

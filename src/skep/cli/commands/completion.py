@@ -3,8 +3,8 @@
 import click
 from click.shell_completion import get_completion_class
 
-from skep.cli.output import print_data
-from skep.cli.parameters import COMPLETION_VARIABLE
+from skep.cli.grammar.parameters import COMPLETION_VARIABLE
+from skep.cli.terminal.output import print_data
 
 
 def completion(shell: str) -> None:

@@ -7,13 +7,13 @@ from pathlib import Path
 from tomllib import loads
 from typing import TypeVar
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, NoServerError, ServerRefusalError, texts_of
-from skep.cli.find_server import socket_path
-from skep.cli.output import Table, emit, moment, show
-from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
-from skep.cli.spec_files import post_files, read_specs
-from skep.cli.stack_files import StackFlags
+from skep.cli.connection.client import Client
+from skep.cli.connection.find_server import socket_path
+from skep.cli.grammar.settings_flags import Flag, check_store, given_flags, settings_of
+from skep.cli.inputs.spec_files import post_files, read_specs
+from skep.cli.inputs.stack_files import StackFlags
+from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError, texts_of
+from skep.cli.terminal.output import Table, emit, moment, show
 from skep.model.formats.timetable import first_due_times_s
 from skep.model.user_text import decode
 from skep.notify import apprise_process

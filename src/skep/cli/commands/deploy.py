@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from skep.cli.grammar.parameters import importing
 from skep.cli.install.terminal import interruptible
-from skep.cli.parameters import importing
 from skep.installation.managers import manager_logins
 from skep.installation.selection import selected_marker
 from skep.model.errors import SkepError

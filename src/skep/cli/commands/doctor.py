@@ -3,13 +3,13 @@
 import sys
 from collections import Counter, defaultdict
 
-from skep.cli.api_requests import quoted
-from skep.cli.board import is_brief
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.only_cluster import named_or_only
-from skep.cli.output import Table, emit, plain, show_whole, tell
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.only_cluster import named_or_only
 from skep.cli.responses import Checkup, Finding, Gap
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, emit, plain, show_whole, tell
 
 CHECKUP_S = 900.0
 """The timeout of a checkup. It takes seconds, but waits minutes for a silent node, and for a checkup before it."""

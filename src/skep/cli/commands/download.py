@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict
 import msgspec
 
 from skep.cli import download_target
-from skep.cli.api_requests import stack_path
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import moment, plain, print_data, say, tell
-from skep.cli.volume_tables import short_id
-from skep.cli.websocket import session_messages
+from skep.cli.connection.api_requests import stack_path
+from skep.cli.connection.client import Client
+from skep.cli.connection.websocket import session_messages
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import moment, plain, print_data, say, tell
+from skep.cli.views.volume_tables import short_id
 from skep.installation.checkout import would_be_added
 from skep.model.formats.sizes import size_text
 from skep.model.stack_backups.downloads import Download

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from skep.cli.commands.secrets import announce_format, history_advice, untracked_warning
-from skep.cli.env_slips import check_arguments, check_asked_name, check_input, has_quotes, import_advice
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, plain, say, tell
-from skep.cli.secret_input import read_value
+from skep.cli.inputs.env_slips import check_arguments, check_asked_name, check_input, has_quotes, import_advice
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, plain, say, tell
+from skep.cli.terminal.secret_input import read_value
 from skep.installation.env_encryption import env_path, plain_content
 from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import Secrets

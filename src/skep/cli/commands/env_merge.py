@@ -3,9 +3,9 @@
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 
-from skep.cli.errors import CommandError
-from skep.cli.output import INDENT, flush, plain, say, tell
-from skep.cli.question import can_ask
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, flush, plain, say, tell
+from skep.cli.terminal.question import can_ask
 from skep.installation.folder import Folder, display_path
 from skep.installation.git_conflicts import origin_of
 from skep.installation.secret_merge import SecretMerge, keep_previous_sides, unmerged_secrets

@@ -4,14 +4,14 @@ import json
 import sys
 from typing import Literal
 
-from skep.cli import tables
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.event_polls import poll_events
-from skep.cli.keys import event_key, warn_if_misspelt
-from skep.cli.output import emit, flush, is_utf8, moment, plain, print_data, printable_json, say, show, tell
-from skep.cli.periods import EventRange, parse_event_range
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.event_polls import poll_events
+from skep.cli.grammar.periods import EventRange, parse_event_range
 from skep.cli.responses import Event, KeyView
+from skep.cli.terminal.output import emit, flush, is_utf8, moment, plain, print_data, printable_json, say, show, tell
+from skep.cli.views import tables
+from skep.cli.views.keys import event_key, warn_if_misspelt
 
 
 def events(client: Client, follow: bool, since: str, until: str | None, form: str) -> None:

@@ -18,9 +18,9 @@ from websockets.frames import Frame, Opcode
 from websockets.http11 import Response
 from websockets.uri import parse_uri
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ConnectionLostError
+from skep.cli.connection.client import Client
 from skep.cli.responses import ExecExited, ExecStarted, SessionFailed
+from skep.cli.terminal.errors import CommandError, ConnectionLostError
 
 STDIN = 0
 STDOUT = 1

@@ -3,12 +3,12 @@
 import asyncio
 from contextlib import suppress
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.forward.container_port import ContainerPorts
 from skep.cli.forward.forwarder import Forwarder, listening
 from skep.cli.forward.session import targets
-from skep.cli.values import PortPair
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.values import PortPair
 from skep.installation.folder import Folder
 from skep.model.swarm.forward import ForwardTarget
 from skep.system.ssh.connections import Ssh

@@ -1,8 +1,8 @@
 """The command `image`."""
 
-from skep.cli.client import Client
-from skep.cli.output import Table, emit, show
+from skep.cli.connection.client import Client
 from skep.cli.responses import Image
+from skep.cli.terminal.output import Table, emit, show
 
 IMAGE_S = 900.0
 """The timeout of a build. A node image takes seconds from the host's own engine, and minutes with a slow pull."""

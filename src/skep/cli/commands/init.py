@@ -11,12 +11,12 @@ from pathlib import Path
 
 import click
 
-from skep.cli.board import is_brief
-from skep.cli.errors import CommandError
-from skep.cli.host_visits import address_doubt, likely_address, visit_all
-from skep.cli.output import Table, flush, print_data, say, show_whole
-from skep.cli.question import can_ask
-from skep.cli.secret_input import read_optional, read_words
+from skep.cli.inputs.host_visits import address_doubt, likely_address, visit_all
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, flush, print_data, say, show_whole
+from skep.cli.terminal.question import can_ask
+from skep.cli.terminal.secret_input import read_optional, read_words
 from skep.installation import receiver_setup
 from skep.installation.folder import Folder, display_path
 from skep.installation.offsite import NAME, PASSWORD, BucketKeys, Offsite, url_faults

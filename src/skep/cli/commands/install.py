@@ -10,8 +10,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from skep import __version__
-from skep.cli.board import is_brief
-from skep.cli.errors import CommandError, blocked_dry_run
 from skep.cli.install.builds import builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.leader import ApiLeader
@@ -24,6 +22,8 @@ from skep.cli.install.short.console import InstallTerminal, TimedBuilder
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError, blocked_dry_run
 from skep.installation.builds.builder import FolderBuilder, Freshness, is_outdated
 from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.builds.records import FolderRecords

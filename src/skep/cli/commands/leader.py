@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Literal, TypedDict
 
-from skep.cli.client import TIMEOUT_S, Client
-from skep.cli.errors import CommandError, unreachable
-from skep.cli.output import Table, age, emit, plain, show
+from skep.cli.connection.client import TIMEOUT_S, Client
 from skep.cli.responses import LeaderView
+from skep.cli.terminal.errors import CommandError, unreachable
+from skep.cli.terminal.output import Table, age, emit, plain, show
 
 ASK_S = 3.0
 """The time for each of several servers to respond. A frozen one must not hold up the table."""

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import TypedDict, cast
 
-from skep.cli.client import Client
 from skep.cli.commands.plugins import ANSWERING, Plugin, plugins_folder, probe_plugins
-from skep.cli.errors import CommandError, NoServerError
-from skep.cli.output import Table, emit, show
+from skep.cli.connection.client import Client
 from skep.cli.responses import KeyView
+from skep.cli.terminal.errors import CommandError, NoServerError
+from skep.cli.terminal.output import Table, emit, show
 from skep.infrakit.cli import client, json_text, log
 
 GROUP_TAG = "infrakit.group"

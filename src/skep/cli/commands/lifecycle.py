@@ -3,14 +3,14 @@
 import time
 from typing import Any
 
-from skep.cli.api_requests import path_of, with_reason
-from skep.cli.changes import report_changes, report_dry_run
-from skep.cli.client import Client
 from skep.cli.commands.runs import wait_for_runs
-from skep.cli.output import flush
+from skep.cli.connection.api_requests import path_of, with_reason
+from skep.cli.connection.client import Client
+from skep.cli.reports.changes import report_changes, report_dry_run
 from skep.cli.responses import ChangeView, PlanView
-from skep.cli.wait import Goal, wait_for
-from skep.cli.watched import await_watch
+from skep.cli.terminal.output import flush
+from skep.cli.waits.wait import Goal, wait_for
+from skep.cli.waits.watched import await_watch
 
 
 def restart_workload(client: Client, name: str, **options: Any) -> None:
@@ -130,6 +130,6 @@ def _send(
 def _name_pending_changes(client: Client, verb: str, path: str) -> None:
     if client.installation and verb != "stop":
         flush()
-        from skep.cli.pending_changes import warn_of_pending_changes  # noqa: PLC0415 - the reader of stacks
+        from skep.cli.inputs.pending_changes import warn_of_pending_changes  # noqa: PLC0415 - the reader of stacks
 
         warn_of_pending_changes(client, path)

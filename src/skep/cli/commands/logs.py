@@ -4,9 +4,9 @@ from typing import Any
 
 import click
 
-from skep.cli.client import Client
 from skep.cli.commands import stacks
 from skep.cli.commands.events import print_decisions
+from skep.cli.connection.client import Client
 
 
 def logs(

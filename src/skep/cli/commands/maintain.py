@@ -6,15 +6,15 @@ Its progress goes to stderr.
 from collections.abc import Iterator, Mapping
 from typing import TypedDict, Unpack
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import Client
-from skep.cli.domain_lines import domains_at, lines_of
-from skep.cli.errors import CommandError
-from skep.cli.only_cluster import named_or_only
-from skep.cli.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
-from skep.cli.polling import poll
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import Client
+from skep.cli.connection.only_cluster import named_or_only
+from skep.cli.connection.polling import poll
 from skep.cli.responses import Round, RoundNode, RoundPlan
-from skep.cli.wait import PlainProgress, check_detach
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, Table, emit, flush, moment, plain, say, show_whole, without_controls
+from skep.cli.views.domain_lines import domains_at, lines_of
+from skep.cli.waits.wait import PlainProgress, check_detach
 
 PLAN_S = 600.0
 """The timeout of a plan or a start, for which the server logs in to each host."""

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from itertools import chain
 
-from skep.cli import tables
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import Table, emit, flush, plain, say, show_whole, tell
-from skep.cli.polling import poll
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.responses import DrainEffectView, DrainMove, NodeChangeView, NodeListView, NodeView, Problem
-from skep.cli.wait import PlainProgress, check_detach
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import Table, emit, flush, plain, say, show_whole, tell
+from skep.cli.views import tables
+from skep.cli.waits.wait import PlainProgress, check_detach
 from skep.model.formats.durations import duration_text
 
 OUTAGE_S_MAX = 60.0

@@ -1,10 +1,10 @@
 """The command `notify test`."""
 
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, plain
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
 from skep.cli.responses import ReceiverAnswer
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, flush, plain
 
 SEND_S = 60.0
 """The timeout of the test. The server waits up to 45 s for a receiver."""

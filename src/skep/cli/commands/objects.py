@@ -1,14 +1,14 @@
 """The commands that groups, workloads and stacks share. Their docstrings are templates for the help."""
 
-from skep.cli import tables
-from skep.cli.api_requests import loss_query, path_of, with_query, with_reason
-from skep.cli.changes import report_changes, report_dry_run, report_plans
-from skep.cli.client import Client
 from skep.cli.commands.stacks import name_unmanaged
-from skep.cli.describe import description, failure_output, fetch_advice
-from skep.cli.narrow_tables import narrowed
-from skep.cli.output import emit, show, show_whole
+from skep.cli.connection.api_requests import loss_query, path_of, with_query, with_reason
+from skep.cli.connection.client import Client
+from skep.cli.reports.changes import report_changes, report_dry_run, report_plans
 from skep.cli.responses import ChangeView, DescriptionView, KeyView, PlanView, RevisionView
+from skep.cli.terminal.narrow_tables import narrowed
+from skep.cli.terminal.output import emit, show, show_whole
+from skep.cli.views import tables
+from skep.cli.views.describe import description, failure_output, fetch_advice
 
 NO_STACKS = "skep manages no stacks. Run `skep stack deploy -c FILE NAME`, with --adopt if the stack already runs."
 

@@ -11,8 +11,8 @@ from pathlib import Path
 from signal import SIGTERM
 from typing import Self
 
-from skep.cli.errors import CommandError
-from skep.cli.output import Table, emit, say, show
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, emit, say, show
 from skep.infrakit.cli import client, log
 from skep.model.errors import did_you_mean
 from skep.system import discovery, folders

@@ -1,10 +1,10 @@
 """The command `resume`, which ends the pause of a rebuilt site."""
 
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.install.servers import RESUME_SOURCE
 from skep.cli.install.terminal import Terminal
-from skep.cli.output import say
 from skep.cli.responses import PauseView
+from skep.cli.terminal.output import say
 
 WARNING = (
     "warning: the old site must be gone for good. Otherwise both sites run each job, either one's heartbeat hides the "

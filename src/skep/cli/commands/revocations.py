@@ -9,14 +9,14 @@ from collections.abc import Mapping
 from contextlib import closing, suppress
 
 from skep.certificates.ca import NAME_MAX
-from skep.cli.api_requests import quoted
-from skep.cli.certificate_places import ca_installation, installation_of, note, plain_certificates
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, NoServerError, ServerRefusalError, StaleAnswerError
-from skep.cli.find_server import find_client
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.find_server import find_client
+from skep.cli.inputs.certificate_places import ca_installation, installation_of, note, plain_certificates
 from skep.cli.install.servers import REVOCATIONS
-from skep.cli.output import Table, emit, moment, plain, show
 from skep.cli.responses import Revocation, Session
+from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError, StaleAnswerError
+from skep.cli.terminal.output import Table, emit, moment, plain, show
 from skep.installation.certificates import CERTS, record_revocation, revoked_names, revoked_path
 from skep.installation.folder import Folder, display_path
 from skep.model.errors import SkepError

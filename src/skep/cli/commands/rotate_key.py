@@ -4,9 +4,9 @@ import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from skep.cli.errors import CommandError
-from skep.cli.output import INDENT, flush, plain, say, tell
-from skep.cli.question import ask, can_ask
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, flush, plain, say, tell
+from skep.cli.terminal.question import ask, can_ask
 from skep.installation.certificates import has_ca
 from skep.installation.folder import Folder, display_path
 from skep.installation.key_rotation import RotationPlan, plan_rotation, rotate

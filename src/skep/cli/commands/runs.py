@@ -5,18 +5,18 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from skep.cli.api_requests import path_of, quoted
-from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.image_names import short_image
-from skep.cli.narrow_tables import narrowed
-from skep.cli.output import Table, emit, flush, moment, plain, remark_lines, remarks_of, tell
-from skep.cli.polling import poll
-from skep.cli.question import ask, can_ask
+from skep.cli.connection.api_requests import path_of, quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.responses import Run, RunPlanView, ScheduleView
-from skep.cli.schedule_tables import jobs
-from skep.cli.wait import check_detach
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.narrow_tables import narrowed
+from skep.cli.terminal.output import Table, emit, flush, moment, plain, remark_lines, remarks_of, tell
+from skep.cli.terminal.question import ask, can_ask
+from skep.cli.views.image_names import short_image
+from skep.cli.views.schedule_tables import jobs
+from skep.cli.waits.wait import check_detach
 from skep.model.formats.durations import duration_text
 from skep.model.remarks import Severity
 

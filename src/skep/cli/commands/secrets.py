@@ -6,9 +6,9 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from skep.cli.errors import CommandError
-from skep.cli.output import Table, emit, printing, say, show
-from skep.cli.secret_input import read_value
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import Table, emit, printing, say, show
+from skep.cli.terminal.secret_input import read_value
 from skep.installation.checkout import is_tracked
 from skep.installation.folder import Folder, display_path
 from skep.installation.secrets import STORE_KEY_BYTES, Secrets, previous_files, secret_names
@@ -57,7 +57,7 @@ def set_secret(name: str, extra: tuple[str, ...], replace: bool, raw: bool) -> N
 
 
 def _dropped_variables(secrets: Secrets, name: str, value: bytes, *, raw: bool) -> list[str]:
-    from skep.cli.env_slips import dropped_variables  # noqa: PLC0415 - the reader of stacks
+    from skep.cli.inputs.env_slips import dropped_variables  # noqa: PLC0415 - the reader of stacks
 
     old = b""
     with suppress(NotFoundError, RefusedError):  # a damaged secret may be replaced

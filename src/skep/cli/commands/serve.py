@@ -3,8 +3,8 @@
 import signal
 from dataclasses import replace
 
-from skep.cli.output import Table, emit, show
-from skep.cli.settings_flags import Flag, settings_of
+from skep.cli.grammar.settings_flags import Flag, settings_of
+from skep.cli.terminal.output import Table, emit, show
 
 
 def serve(**flags: Flag) -> None:

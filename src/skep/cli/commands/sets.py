@@ -8,18 +8,18 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from skep.cli import backup_lists
-from skep.cli.api_requests import quoted, stack_path
-from skep.cli.board import is_brief
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import INDENT, emit, flush, moment, plain
-from skep.cli.polling import reject_stale
+from skep.cli.connection.api_requests import quoted, stack_path
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import reject_stale
+from skep.cli.reports import backup_lists
 from skep.cli.responses import StackBackupsView, StackTransfer, StackTransferPlanView
-from skep.cli.transfer_requests import ASK_S, TransferRequests
-from skep.cli.volume_tables import contents_lines, proof_text, short_id
-from skep.cli.wait import Goal, wait_for
-from skep.cli.watched import await_watch
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import INDENT, emit, flush, moment, plain
+from skep.cli.views.volume_tables import contents_lines, proof_text, short_id
+from skep.cli.waits.transfer_requests import ASK_S, TransferRequests
+from skep.cli.waits.wait import Goal, wait_for
+from skep.cli.waits.watched import await_watch
 from skep.installation.selection import selected_marker, site_command
 from skep.model import suggest
 from skep.model.folder import STACKS

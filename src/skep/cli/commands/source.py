@@ -3,15 +3,15 @@
 import time
 from collections.abc import Callable
 
-from skep.cli.api_requests import with_reason
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, plain, say
-from skep.cli.polling import poll, wait_ended
+from skep.cli.connection.api_requests import with_reason
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll, wait_ended
+from skep.cli.reports.source_reports import plan_lines, release_lines, status_lines
 from skep.cli.responses import SourcePlanView, SourceView
-from skep.cli.source_reports import plan_lines, release_lines, status_lines
-from skep.cli.source_tables import PATH, PLAN_S, progress_text, short, state_text
-from skep.cli.wait import open_progress
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, flush, plain, say
+from skep.cli.views.source_tables import PATH, PLAN_S, progress_text, short, state_text
+from skep.cli.waits.wait import open_progress
 from skep.model.formats.durations import duration_text
 
 GOES_ON = "The server goes on. See `skep source status`."

@@ -6,12 +6,12 @@ import os
 from pathlib import Path
 from typing import Any, NotRequired, TypedDict
 
-from skep.cli.client import Client
-from skep.cli.output import emit, plain, tell
-from skep.cli.spec_files import apply_files, read_stack
-from skep.cli.stack_files import StackFlags
-from skep.cli.values import split_commas
-from skep.cli.wait import check_detach
+from skep.cli.connection.client import Client
+from skep.cli.inputs.spec_files import apply_files, read_stack
+from skep.cli.inputs.stack_files import StackFlags
+from skep.cli.terminal.output import emit, plain, tell
+from skep.cli.terminal.values import split_commas
+from skep.cli.waits.wait import check_detach
 from skep.system.folders import expanded
 
 
@@ -115,7 +115,7 @@ def render(
       skep stack render -c stack.yml -c production.yml shop -o yaml
       skep stack render -c . --env-file production.env shop > /dev/null
     """
-    from skep.cli.stack_reader import load_stack, rendered  # noqa: PLC0415 - the stack reader
+    from skep.cli.inputs.stack_reader import load_stack, rendered  # noqa: PLC0415 - the stack reader
 
     stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles, compose=compose)
     emit(rendered(stack), form, list)

@@ -2,16 +2,11 @@
 
 from typing import Any
 
-from skep.cli import stack_tables, tables
-from skep.cli.api_requests import loss_query, path_of, quoted, with_query, with_reason
-from skep.cli.changes import report_changes, report_dry_run
-from skep.cli.client import Client
 from skep.cli.commands.workload_logs import print_logs
-from skep.cli.describe import fetch_advice, head, volumes_of
-from skep.cli.domain_lines import outage_text
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.last_output import last_outputs
-from skep.cli.output import emit, flush, plain, say, show_whole, tell
+from skep.cli.connection.api_requests import loss_query, path_of, quoted, with_query, with_reason
+from skep.cli.connection.client import Client
+from skep.cli.inputs.spec_files import FILES_TIMEOUT_S
+from skep.cli.reports.changes import report_changes, report_dry_run
 from skep.cli.responses import (
     ChangeView,
     DescriptionView,
@@ -22,9 +17,14 @@ from skep.cli.responses import (
     StackServiceView,
     UnmanagedStackView,
 )
-from skep.cli.spec_files import FILES_TIMEOUT_S
-from skep.cli.wait import check_detach
-from skep.cli.watched import await_watch
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import emit, flush, plain, say, show_whole, tell
+from skep.cli.views import stack_tables, tables
+from skep.cli.views.describe import fetch_advice, head, volumes_of
+from skep.cli.views.domain_lines import outage_text
+from skep.cli.views.last_output import last_outputs
+from skep.cli.waits.wait import check_detach
+from skep.cli.waits.watched import await_watch
 
 
 class _Replica(MemberView):

@@ -1,18 +1,18 @@
 """The commands `status` and `version`."""
 
 import skep
-from skep.cli import source_tables, tables
-from skep.cli.board import is_brief
-from skep.cli.client import Client
-from skep.cli.domain_lines import domains, last_outage, last_wait
-from skep.cli.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
-from skep.cli.output import Table, emit, plain, show
-from skep.cli.request_lines import last_hours
+from skep.cli.connection.client import Client
 from skep.cli.responses import DomainHistoryView, SourceView, Status, UnmanagedStackView
 from skep.cli.status_screen.dead_hosts import DeadHosts, dead_hosts
 from skep.cli.status_screen.facts import Facts
 from skep.cli.status_screen.full import full_lines
 from skep.cli.status_screen.short import short_lines
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError, NoAccessError, NoServerError, ServerRefusalError
+from skep.cli.terminal.output import Table, emit, plain, show
+from skep.cli.views import source_tables, tables
+from skep.cli.views.domain_lines import domains, last_outage, last_wait
+from skep.cli.views.request_lines import last_hours
 
 DOMAINS_PATH = "/v1/domains"
 UNMANAGED_PATH = "/v1/unmanaged-stacks"

@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING
 
-from skep.cli.output import emit, flush, plain, tell
-from skep.cli.settings_flags import Flag, settings_of
+from skep.cli.grammar.settings_flags import Flag, settings_of
+from skep.cli.terminal.output import emit, flush, plain, tell
 
 if TYPE_CHECKING:
     from skep.server.store_commands import MoveResult

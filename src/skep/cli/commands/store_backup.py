@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from skep.cli.output import emit
-from skep.cli.settings_flags import Flag, settings_of
+from skep.cli.grammar.settings_flags import Flag, settings_of
+from skep.cli.terminal.output import emit
 from skep.system.folders import absolute, state_dir
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ import os
 import sys
 from pathlib import Path
 
-from skep.cli.output import print_data
-from skep.cli.settings_flags import Flag, check_store, given_flags, settings_of
+from skep.cli.grammar.settings_flags import Flag, check_store, given_flags, settings_of
+from skep.cli.terminal.output import print_data
 from skep.settings import SETTINGS
 from skep.system.folders import expanded
 from skep.system.server_socket import SYSTEM_STATE_DIR

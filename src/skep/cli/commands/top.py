@@ -5,8 +5,8 @@ import sys
 from shutil import get_terminal_size
 
 from skep.cli import responses
-from skep.cli.client import Client
-from skep.cli.output import emit, print_data
+from skep.cli.connection.client import Client
+from skep.cli.terminal.output import emit, print_data
 from skep.cli.top.screen import complete_frame
 from skep.cli.top.session import Session
 from skep.cli.top.state import Overview, State

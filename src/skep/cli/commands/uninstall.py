@@ -6,13 +6,13 @@ import time
 from contextlib import closing
 from pathlib import Path
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.find_server import installed_servers
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import Client
+from skep.cli.connection.find_server import installed_servers
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
-from skep.cli.output import say
 from skep.cli.responses import Round, VolumeListView
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import say
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.uninstaller import Uninstaller

@@ -1,12 +1,12 @@
 """The commands `volume ls`, `volume pin` and `volume rm`."""
 
-from skep.cli.api_requests import quoted, volume_path
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush, plain, show_whole
-from skep.cli.question import ask, can_ask
+from skep.cli.connection.api_requests import quoted, volume_path
+from skep.cli.connection.client import Client
 from skep.cli.responses import VolumeChangeView, VolumeListView
-from skep.cli.volume_tables import plan_lines, volume_lines
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, flush, plain, show_whole
+from skep.cli.terminal.question import ask, can_ask
+from skep.cli.views.volume_tables import plan_lines, volume_lines
 
 CHANGE_S = 180.0
 """The timeout of a pin or a removal.

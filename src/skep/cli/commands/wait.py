@@ -2,14 +2,14 @@
 
 from collections.abc import Mapping, Sequence
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.keys import key_named, similar_name, validate_key
+from skep.cli.connection.client import Client
+from skep.cli.inputs.spec_files import read_specs, stack_name
+from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.responses import KeyView
-from skep.cli.spec_files import read_specs, stack_name
-from skep.cli.stack_files import StackFlags
-from skep.cli.tables import rollback_detail
-from skep.cli.wait import Goal, first_views, wait_for
+from skep.cli.terminal.errors import CommandError
+from skep.cli.views.keys import key_named, similar_name, validate_key
+from skep.cli.views.tables import rollback_detail
+from skep.cli.waits.wait import Goal, first_views, wait_for
 
 
 def wait(

@@ -10,10 +10,10 @@ import webbrowser
 from contextlib import suppress
 from pathlib import Path
 
-from skep.cli.client import TIMEOUT_S, Client
-from skep.cli.errors import CommandError
-from skep.cli.output import emit, flush
+from skep.cli.connection.client import TIMEOUT_S, Client
 from skep.cli.responses import Link
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import emit, flush
 from skep.system.folders import home_or_root
 
 REDIRECT_FILE = "web-open.html"

@@ -12,14 +12,14 @@ from itertools import groupby
 from typing import Any, TextIO
 from urllib.parse import quote
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.errors import CommandError, NoServerError, ServerRefusalError
-from skep.cli.event_stream import EventStream, LogLines, LogMessage, Sent
-from skep.cli.output import RESET, is_colourful, plain, printing, without_controls
-from skep.cli.periods import Period, parse_period
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import OUTAGE_S_MAX, Client, is_outage
+from skep.cli.connection.event_stream import EventStream, LogLines, LogMessage, Sent
+from skep.cli.grammar.periods import Period, parse_period
 from skep.cli.responses import LogSource, LogWarning, OutputLine, ReleaseMark
-from skep.cli.values import parse_time_ns
+from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError
+from skep.cli.terminal.output import RESET, is_colourful, plain, printing, without_controls
+from skep.cli.terminal.values import parse_time_ns
 from skep.model.logs.logs import DISORDER_NS, SECOND_NS
 
 Events = Iterator[LogMessage]

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Mapping
 from contextlib import suppress
 
-from skep.cli.errors import CommandError
+from skep.cli.terminal.errors import CommandError
 from skep.installation.hosts.passphrases import Passphrases
 from skep.model.swarm.forward import ForwardTarget
 from skep.specs.endpoints import SshTarget, ssh_target

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 
-from skep.cli.errors import CommandError
 from skep.cli.forward.container_port import ContainerPorts, PortClosedError, place_of
-from skep.cli.output import flush, plain, say
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import flush, plain, say
 from skep.model.errors import SkepError
 from skep.model.swarm.forward import ForwardTarget
 from skep.system.ssh.streams import serve_connections

@@ -8,11 +8,11 @@ from itertools import islice
 
 import msgspec
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import CommandError
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import Client, is_outage
+from skep.cli.connection.websocket import session_messages
 from skep.cli.responses import ForwardStarted, ForwardStopped, SessionFailed
-from skep.cli.websocket import session_messages
+from skep.cli.terminal.errors import CommandError
 from skep.model.swarm.forward import ForwardTarget
 
 RETRY_S = 2.0

@@ -3,12 +3,12 @@
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
 
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
-from skep.cli.output import plain, say
-from skep.cli.polling import poll
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.responses import BuildCopyView, BuildsView, DescriptionView
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import plain, say
 from skep.installation.builds.origins import Source
 from skep.installation.folder import Folder
 from skep.model.builds.builds import is_build, readable

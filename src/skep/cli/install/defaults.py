@@ -6,11 +6,11 @@ three, so any later install completes an interrupted switch.
 
 from dataclasses import dataclass
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.install.servers import SERVERS_PATH
 from skep.cli.install.stacks.plan import StacksPlan
 from skep.cli.responses import ExpectedServers
+from skep.cli.terminal.errors import CommandError
 from skep.model.defaults import OLD_DEFAULTS, SWITCH_COMMAND, Defaults
 from skep.model.folder import MARKER_FILE
 

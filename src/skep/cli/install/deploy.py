@@ -8,8 +8,6 @@ from functools import partial
 from typing import Any
 
 from skep import __version__
-from skep.cli.board import is_brief
-from skep.cli.errors import CommandError, blocked_dry_run
 from skep.cli.install.builds import builds_of
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.records import RecordExchange
@@ -21,7 +19,9 @@ from skep.cli.install.short.console import ShortTerminal, TimedBuilder
 from skep.cli.install.source import converted_files
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, lock_holder
-from skep.cli.output import say
+from skep.cli.terminal.board import is_brief
+from skep.cli.terminal.errors import CommandError, blocked_dry_run
+from skep.cli.terminal.output import say
 from skep.installation.builds.builder import FolderBuilder, is_outdated
 from skep.installation.builds.records import FolderRecords
 from skep.installation.checkout import person_at

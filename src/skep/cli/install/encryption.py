@@ -7,11 +7,11 @@ import time
 from collections.abc import Iterator, Sequence
 from itertools import chain
 
-from skep.cli.client import NOTICE_S, Client
-from skep.cli.errors import CommandError
-from skep.cli.output import plain, say
-from skep.cli.polling import poll
+from skep.cli.connection.client import NOTICE_S, Client
+from skep.cli.connection.polling import poll
 from skep.cli.responses import EncryptionView, Finding
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
 from skep.model.suggest import INSTALL
 
 PATH = "/v1/installation/encryption"

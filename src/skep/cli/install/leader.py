@@ -6,8 +6,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from skep import __version__
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client, is_outage
+from skep.cli.connection.polling import poll
 from skep.cli.install.builds import announce_or_warn, builds_of, loadable_builds
 from skep.cli.install.defaults import DefaultsSwitch, installed_defaults
 from skep.cli.install.encryption import await_encryption, unfinished_encryption
@@ -22,9 +22,9 @@ from skep.cli.install.source import Handover
 from skep.cli.install.stacks.deploys import deliver_stacks
 from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.stacks.plan import SAMPLES_HEADING, StacksPlan, plan_stacks
-from skep.cli.output import plain, say
-from skep.cli.polling import poll
 from skep.cli.responses import ExpectedServers
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
 from skep.installation.ignored import files_of
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import LackingBuildsError, Preview

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Sequence
 
-from skep.cli.client import Client
-from skep.cli.find_server import installed_server
-from skep.cli.polling import reject_stale
-from skep.cli.server_list import ServerList
-from skep.cli.ssh_client import SshClient
+from skep.cli.connection.client import Client
+from skep.cli.connection.find_server import installed_server
+from skep.cli.connection.polling import reject_stale
+from skep.cli.connection.server_list import ServerList
+from skep.cli.connection.ssh_client import SshClient
 from skep.specs.endpoints import SshTarget
 
 

@@ -5,17 +5,17 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TypedDict, TypeVar
 
-from skep.cli.api_requests import quoted
-from skep.cli.board import active_board
-from skep.cli.changes import details
-from skep.cli.client import NOTICE_S, Client
-from skep.cli.errors import CommandError, NoServerError
-from skep.cli.output import INDENT, plain, remark_line, remarks_of
-from skep.cli.polling import poll
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import NOTICE_S, Client
+from skep.cli.connection.polling import poll
+from skep.cli.inputs.spec_files import File, post_files
+from skep.cli.reports.changes import details
 from skep.cli.responses import ChangeView, KeyView, NodeListView, PlanView, Status
-from skep.cli.spec_files import File, post_files
-from skep.cli.tables import objects, state_of
-from skep.cli.wait import Goal, goals, judge
+from skep.cli.terminal.board import active_board
+from skep.cli.terminal.errors import CommandError, NoServerError
+from skep.cli.terminal.output import INDENT, plain, remark_line, remarks_of
+from skep.cli.views.tables import objects, state_of
+from skep.cli.waits.wait import Goal, goals, judge
 from skep.installation.surroundings import Console
 from skep.model.errors import RefusedError
 from skep.model.remarks import Remark, Severity, as_warnings

@@ -5,17 +5,17 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
 
-from skep.cli.build_records import named_record
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.build_records import named_record
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.install.repositories import DELIVERY_S, deliver_repositories
 from skep.cli.install.servers import pause_site
 from skep.cli.install.stacks.deploys import StepReport, deliver_stacks
 from skep.cli.install.stacks.options import NO_OPTIONS, StackOptions
 from skep.cli.install.stacks.server import files_of
-from skep.cli.output import INDENT, plain, say
-from skep.cli.polling import poll
 from skep.cli.responses import RebuildBuildsView, RebuildView
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, plain, say
 from skep.installation.server_settings import FolderSettings
 from skep.installation.surroundings import Console, LackingBuildsError
 from skep.model.builds.build_record import Records

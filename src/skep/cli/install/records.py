@@ -6,13 +6,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from skep.cli.build_records import fetch_records, records_path, save_records, send_records, supply_records
-from skep.cli.client import Client
-from skep.cli.command_table import WAIT_S
-from skep.cli.errors import CommandError
+from skep.cli.connection.build_records import fetch_records, records_path, save_records, send_records, supply_records
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
+from skep.cli.grammar.command_table import WAIT_S
 from skep.cli.install.builds import builds_of
-from skep.cli.output import plain, say
-from skep.cli.polling import poll
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
 from skep.installation.builds.builder import keys_digest
 from skep.installation.builds.origins import Source
 from skep.installation.builds.records import FolderRecords

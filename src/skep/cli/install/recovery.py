@@ -3,7 +3,7 @@
 import asyncio
 
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
-from skep.cli.output import emit, plain
+from skep.cli.terminal.output import emit, plain
 from skep.installation.folder import Folder
 from skep.installation.hosts.ssh_host import connected
 from skep.installation.recovery import recover

@@ -8,9 +8,9 @@ from functools import partial
 from http import HTTPStatus
 from typing import TypeVar
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.install.builds import ancestry_warnings, announce_or_warn, builds_of
 from skep.cli.install.defaults import DefaultsSwitch
 from skep.cli.install.logins import ServerLogins
@@ -26,10 +26,10 @@ from skep.cli.install.stacks.deploys import Delivered, deliver_stacks, refusal_l
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import SAMPLES_HEADING, PendingPlan, StacksPlan, compare_stacks
 from skep.cli.install.stacks.server import StackServer, object_paths
-from skep.cli.output import plain, say, tell
-from skep.cli.polling import poll
 from skep.cli.responses import ExpectedServers, RevisionView, Status
-from skep.cli.wait import Goal, wait_for
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import plain, say, tell
+from skep.cli.waits.wait import Goal, wait_for
 from skep.installation.deployer import ReleasePlan, Sections
 from skep.installation.folder import Folder
 from skep.installation.ignored import files_of

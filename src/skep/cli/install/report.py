@@ -4,18 +4,18 @@ import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
-from skep.cli.board import active_board, brief_progress
-from skep.cli.client import Client
-from skep.cli.domain_lines import Domain, domains_at, lines_of, notes, results_text, summary
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.install.short.reminders import remind
 from skep.cli.install.source import line_end_warning
 from skep.cli.install.stacks.server import is_among
-from skep.cli.output import INDENT, flush, plain, say
 from skep.cli.responses import KeyView, Status, UrlView
-from skep.cli.tables import objects
-from skep.cli.url_wait import after_certificate_orders, with_new_probes
-from skep.cli.wait import open_progress
+from skep.cli.terminal.board import active_board, brief_progress
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, flush, plain, say
+from skep.cli.views.domain_lines import Domain, domains_at, lines_of, notes, results_text, summary
+from skep.cli.views.tables import objects
+from skep.cli.waits.url_wait import after_certificate_orders, with_new_probes
+from skep.cli.waits.wait import open_progress
 from skep.installation.builds.records import FolderRecords
 from skep.installation.folder import Folder, display_path
 from skep.installation.stack_files import sandbox_names

@@ -6,11 +6,11 @@ secrets before any backup uses them. If that fails, the previous secrets stay in
 
 from base64 import b64encode
 
-from skep.cli.client import Client, is_outage
-from skep.cli.errors import CommandError
-from skep.cli.output import plain, say
-from skep.cli.polling import poll
+from skep.cli.connection.client import Client, is_outage
+from skep.cli.connection.polling import poll
 from skep.cli.responses import RepositoryDelivery
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
 from skep.installation.server_settings import FolderSettings
 from skep.model.installation.installed import RepositoryChange
 from skep.model.restic.restic import Repository

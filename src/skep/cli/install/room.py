@@ -3,11 +3,11 @@
 from contextlib import closing
 from http import HTTPStatus
 
-from skep.cli.api_requests import quoted
-from skep.cli.errors import ServerRefusalError
-from skep.cli.find_server import installed_servers
-from skep.cli.output import plain
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.find_server import installed_servers
 from skep.cli.responses import NodeCleaningView
+from skep.cli.terminal.errors import ServerRefusalError
+from skep.cli.terminal.output import plain
 from skep.installation.folder import Folder
 from skep.installation.managers import manager_logins
 from skep.model.errors import NoRoomError

@@ -5,12 +5,12 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from skep.cli.api_requests import path_of
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import plain, say
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import Client
 from skep.cli.responses import ChangeView, KeyView
-from skep.cli.wait import goals, wait_for
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say
+from skep.cli.waits.wait import goals, wait_for
 from skep.installation.folder import Folder, display_path
 from skep.model.formats.durations import age_text
 from skep.model.sandboxes import PREVIEW_DAYS, PREVIEWS_MAX, SandboxKind

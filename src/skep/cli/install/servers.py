@@ -6,11 +6,11 @@ The leader learns that servers are about to change, which ones to expect afterwa
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
-from skep.cli.output import say
-from skep.cli.polling import poll
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.responses import ExpectedServers, PauseView, Revocation
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import say
 from skep.model.defaults import DefaultsName
 
 SERVERS_PATH = "/v1/installation/servers"

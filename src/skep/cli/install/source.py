@@ -13,15 +13,15 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from pathlib import Path
 
-from skep.cli.client import Client
-from skep.cli.command_table import WAIT_S
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
+from skep.cli.grammar.command_table import WAIT_S
 from skep.cli.install.machines import WHY
 from skep.cli.install.servers import RESUME_SOURCE, SERVERS_PATH
-from skep.cli.output import INDENT, plain, say
-from skep.cli.polling import poll
 from skep.cli.responses import DeliveryView, ExpectedServers, SourcePlanView, SourceView
-from skep.cli.source_tables import PATH, PLAN_S, short, state_text
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import INDENT, plain, say
+from skep.cli.views.source_tables import PATH, PLAN_S, short, state_text
 from skep.installation.checkout import git_output
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX

@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from skep.cli.board import active_board
-from skep.cli.errors import CommandError
-from skep.cli.output import flush, plain, say, tell, without_controls
-from skep.cli.polling import POLL_S
-from skep.cli.question import ask
+from skep.cli.connection.polling import POLL_S
+from skep.cli.terminal.board import active_board
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import flush, plain, say, tell, without_controls
+from skep.cli.terminal.question import ask
 from skep.installation.checkout import account_name, person_at
 from skep.model.errors import SkepError
 

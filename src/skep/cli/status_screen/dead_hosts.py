@@ -8,9 +8,9 @@ find. The host's problem says all of it, so the other places only point there.
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.cli import tables
-from skep.cli.domain_lines import Domain, domains
 from skep.cli.responses import KeyView, ProblemView
+from skep.cli.views import tables
+from skep.cli.views.domain_lines import Domain, domains
 
 DETAILS = "For details, add `-o wide`."
 

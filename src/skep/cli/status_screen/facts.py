@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from skep.cli import tables
-from skep.cli.domain_lines import Domain, domains
 from skep.cli.responses import DomainHistoryView, KeyView, ProblemView, StackBackupAges, Status, UnmanagedStackView
+from skep.cli.views import tables
+from skep.cli.views.domain_lines import Domain, domains
 from skep.model.suggest import NO_RECEIVER
 
 

@@ -2,17 +2,17 @@
 
 from functools import partial
 
-from skep.cli import tables
-from skep.cli.domain_lines import domain_lines, domain_rows, outage_lines, summary, wait_lines
-from skep.cli.output import show
-from skep.cli.problem_lines import explained_services, without_data_advice
-from skep.cli.request_lines import request_lines
 from skep.cli.status_screen.dead_hosts import DeadHosts
 from skep.cli.status_screen.facts import Facts
 from skep.cli.status_screen.losses import has_warning, loss_lines
 from skep.cli.status_screen.problems import closing_problems, unexplained_domains
 from skep.cli.status_screen.sandboxes import sandbox_lines
 from skep.cli.status_screen.unmanaged import unmanaged_table
+from skep.cli.terminal.output import show
+from skep.cli.views import tables
+from skep.cli.views.domain_lines import domain_lines, domain_rows, outage_lines, summary, wait_lines
+from skep.cli.views.problem_lines import explained_services, without_data_advice
+from skep.cli.views.request_lines import request_lines
 
 
 def full_lines(facts: Facts, dead: DeadHosts, *, wide: bool) -> list[str]:

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.cli.output import INDENT, plain
 from skep.cli.responses import BackupAge, ProblemView, StackBackupAges
+from skep.cli.terminal.output import INDENT, plain
 from skep.model.formats.durations import age_limit_text
 
 _KEEPS_ALL = "It keeps all backups, since some may precede its policy. To keep fewer, write `backup` in its file."

@@ -1,10 +1,10 @@
 """The problems at the end of both forms of the status."""
 
-from skep.cli.domain_lines import Domain
-from skep.cli.problem_lines import explained_services, problem_lines
 from skep.cli.responses import ProblemView
 from skep.cli.status_screen.dead_hosts import DETAILS, DeadHosts
 from skep.cli.status_screen.facts import Facts
+from skep.cli.views.domain_lines import Domain
+from skep.cli.views.problem_lines import explained_services, problem_lines
 
 
 def unexplained_domains(facts: Facts, dead: DeadHosts) -> list[Domain]:

@@ -2,11 +2,11 @@
 
 import time
 
-from skep.cli import tables
-from skep.cli.domain_lines import domains
-from skep.cli.output import Table, age, show_whole
 from skep.cli.responses import KeyView, SandboxView
 from skep.cli.status_screen.facts import Facts
+from skep.cli.terminal.output import Table, age, show_whole
+from skep.cli.views import tables
+from skep.cli.views.domain_lines import domains
 
 
 def sandbox_lines(facts: Facts) -> list[str]:

@@ -16,11 +16,6 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from shutil import get_terminal_size
 
-from skep.cli import tables
-from skep.cli.domain_lines import UNDECIDED, Domain, brief_outage_lines, domain_rows
-from skep.cli.output import Table, display_width, plain, show_whole
-from skep.cli.problem_lines import without_data_advice
-from skep.cli.request_lines import last_hours, measured_span, requests_cell, unmeasured_lines
 from skep.cli.responses import KeyView
 from skep.cli.status_screen.dead_hosts import DeadHosts
 from skep.cli.status_screen.facts import Facts
@@ -28,6 +23,11 @@ from skep.cli.status_screen.losses import has_warning, loss_cell, loss_lines
 from skep.cli.status_screen.problems import closing_problems, unexplained_domains
 from skep.cli.status_screen.sandboxes import sandbox_lines
 from skep.cli.status_screen.unmanaged import unmanaged_commands
+from skep.cli.terminal.output import Table, display_width, plain, show_whole
+from skep.cli.views import tables
+from skep.cli.views.domain_lines import UNDECIDED, Domain, brief_outage_lines, domain_rows
+from skep.cli.views.problem_lines import without_data_advice
+from skep.cli.views.request_lines import last_hours, measured_span, requests_cell, unmeasured_lines
 
 LOSES = "A DEAD HOST LOSES"
 

@@ -1,8 +1,8 @@
 """The stacks that run without skep, each with the command that adopts it."""
 
-from skep.cli.output import INDENT, Table, plain
 from skep.cli.responses import UnmanagedStackView
 from skep.cli.status_screen.facts import Facts
+from skep.cli.terminal.output import INDENT, Table, plain
 from skep.installation.selection import site_command
 
 HEADING = "Not managed by skep. To adopt a stack, run its command with its file:"

@@ -9,15 +9,15 @@ from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 from skep.cli import responses
-from skep.cli.api_requests import path_of
-from skep.cli.client import NO_LEADER, Client
-from skep.cli.describe import description, failure_output
-from skep.cli.errors import CommandError
-from skep.cli.event_stream import EventMessage, EventStream, OverviewMessage
-from skep.cli.output import plain
+from skep.cli.connection.api_requests import path_of
+from skep.cli.connection.client import NO_LEADER, Client
+from skep.cli.connection.event_stream import EventMessage, EventStream, OverviewMessage
 from skep.cli.responses import ClusterView, Condition, DescriptionView, Event
-from skep.cli.tables import engines
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain
 from skep.cli.top.state import DESCRIBED, Overview, State, Subject, sanitize
+from skep.cli.views.describe import description, failure_output
+from skep.cli.views.tables import engines
 
 SILENCE_S = 12.0
 """The longest silence of the overview's stream, which has a heartbeat every 5 s."""

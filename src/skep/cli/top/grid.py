@@ -7,12 +7,11 @@ from itertools import groupby
 from operator import itemgetter
 from typing import cast
 
-from skep.cli.domain_lines import outage_text
-from skep.cli.output import display_width
 from skep.cli.responses import (
     ReplicaSummary,
     ServiceSummary,
 )
+from skep.cli.terminal.output import display_width
 from skep.cli.top.pane import Row
 from skep.cli.top.state import Search
 from skep.cli.top.symbols import (
@@ -27,6 +26,7 @@ from skep.cli.top.symbols import (
     sign,
 )
 from skep.cli.top.text import BOLD, GREY, RED, SELECTED, Line, beside, fit, spread, wrap
+from skep.cli.views.domain_lines import outage_text
 
 MATRIX_NODES_MAX = 24
 COLUMN_MIN = 6

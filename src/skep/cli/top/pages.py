@@ -5,12 +5,12 @@ import time
 from abc import ABC, abstractmethod
 from functools import lru_cache, partial
 
-from skep.cli.output import display_width
 from skep.cli.responses import (
     Event,
     NodeSummary,
     ReplicaSummary,
 )
+from skep.cli.terminal.output import display_width
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
 from skep.cli.top.notable import notable
 from skep.cli.top.pane import Pane

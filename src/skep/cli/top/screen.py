@@ -4,7 +4,7 @@ import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from skep.cli.output import plain
+from skep.cli.terminal.output import plain
 from skep.cli.top.pages import ChoicePage, DetailPage, EventsPage, HelpPage, OverviewPage, Page, candidates
 from skep.cli.top.state import Overview, State, Subject
 from skep.cli.top.text import AMBER, BOLD, GREEN, GREY, SELECTED, Line, elapsed, fit, flow, spread, width_of, wrap

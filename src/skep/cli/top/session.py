@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.top.feed import Feed
 from skep.cli.top.screen import Action, Screen
 from skep.cli.top.summary import urgent_count

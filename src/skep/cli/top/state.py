@@ -13,8 +13,6 @@ from sys import intern
 from typing import Final, Literal, Protocol, TypedDict, TypeVar, cast
 
 from skep.cli import responses
-from skep.cli.domain_lines import Domain, domains
-from skep.cli.output import display_width, plain
 from skep.cli.responses import (
     ClusterSummary,
     Event,
@@ -27,6 +25,8 @@ from skep.cli.responses import (
     ServiceUse,
     UnmanagedStackView,
 )
+from skep.cli.terminal.output import display_width, plain
+from skep.cli.views.domain_lines import Domain, domains
 
 
 class _Identified(TypedDict):

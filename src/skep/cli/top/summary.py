@@ -4,9 +4,6 @@ import time
 from collections.abc import Collection, Sequence
 from functools import lru_cache
 
-from skep.cli import domain_lines
-from skep.cli.domain_lines import all_of
-from skep.cli.output import display_width, localised, plain
 from skep.cli.responses import (
     ClusterSummary,
     Event,
@@ -14,6 +11,7 @@ from skep.cli.responses import (
     ServiceSummary,
     UnmanagedStackView,
 )
+from skep.cli.terminal.output import display_width, localised, plain
 from skep.cli.top.state import Overview, State
 from skep.cli.top.symbols import HEADINGS, RESOURCES, SIGNS, ready_count
 from skep.cli.top.text import (
@@ -35,6 +33,8 @@ from skep.cli.top.text import (
     spread,
     wrap,
 )
+from skep.cli.views import domain_lines
+from skep.cli.views.domain_lines import all_of
 from skep.installation.selection import site_command, with_site_commands
 
 WIDE = 130

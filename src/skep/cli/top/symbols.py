@@ -8,13 +8,13 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Literal, TypedDict
 
-from skep.cli.output import plain
 from skep.cli.responses import (
     NodeSummary,
     ReplicaSummary,
     ServiceSummary,
     ServiceUse,
 )
+from skep.cli.terminal.output import plain
 from skep.cli.top.state import Overview, Subject
 from skep.cli.top.text import (
     AMBER,

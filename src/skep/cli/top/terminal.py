@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 
-from skep.cli.output import is_colourful, is_utf8
+from skep.cli.terminal.output import is_colourful, is_utf8
 from skep.cli.top.text import Line, to_ascii
 
 ESCAPE_S = 0.015

@@ -8,7 +8,7 @@ from functools import lru_cache
 from itertools import zip_longest
 from operator import itemgetter
 
-from skep.cli.output import cut, display_width
+from skep.cli.terminal.output import cut, display_width
 from skep.installation.selection import with_site_commands
 
 Span = tuple[str, str]

@@ -1,4 +1,4 @@
-// The domains of services, and the words for their states. `cli/domain_lines.py` has the same words for a terminal.
+// The domains of services, and the words for their states. `cli/views/domain_lines.py` has the same words for a terminal.
 
 import { allOf, sortedBy } from "./format.js";
 

@@ -5,11 +5,11 @@ import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.cli.board import active_board, tell_above
 from skep.cli.install.short.reminders import remind
 from skep.cli.install.short.steps import step_line
 from skep.cli.install.terminal import Terminal
-from skep.cli.output import say, without_controls
+from skep.cli.terminal.board import active_board, tell_above
+from skep.cli.terminal.output import say, without_controls
 from skep.installation.builds.builder import FolderBuilder
 from skep.installation.hosts.host import Host
 from skep.installation.surroundings import BuildPlan

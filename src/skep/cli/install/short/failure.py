@@ -3,15 +3,15 @@
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.cli.client import Client
-from skep.cli.domain_lines import Domain, domains, notes, results_text
-from skep.cli.errors import CommandError
-from skep.cli.failed_release import data_note, may_roll_back, ways_out, workloads_of
+from skep.cli.connection.client import Client
 from skep.cli.install.short.plan import joined
-from skep.cli.output import INDENT, localised, plain
 from skep.cli.responses import DeployView, KeyView
-from skep.cli.url_wait import with_new_probes
-from skep.cli.wait import ProgressLine
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, localised, plain
+from skep.cli.views.domain_lines import Domain, domains, notes, results_text
+from skep.cli.waits.failed_release import data_note, may_roll_back, ways_out, workloads_of
+from skep.cli.waits.url_wait import with_new_probes
+from skep.cli.waits.wait import ProgressLine
 from skep.model import suggest
 from skep.model.phrases import NOT_UNDONE, RELEASE_FAILED, UNDONE
 

@@ -3,15 +3,15 @@
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
-from skep.cli.board import tell_above
-from skep.cli.client import Client
+from skep.cli.connection.client import Client
 from skep.cli.install.short.steps import ReleaseSteps, StackRelease, service_notes, step_line
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import PlannedStack, StacksPlan, full_lines, service_names
 from skep.cli.install.stacks.server import DeployEffects
-from skep.cli.output import INDENT, remark_line
 from skep.cli.responses import DeployView, KeyView
-from skep.cli.wait import ProgressLine
+from skep.cli.terminal.board import tell_above
+from skep.cli.terminal.output import INDENT, remark_line
+from skep.cli.waits.wait import ProgressLine
 from skep.installation.stack_files import brief_remarks
 from skep.specs.compose.folder import FolderStack
 

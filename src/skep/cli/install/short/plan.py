@@ -5,7 +5,7 @@ from pathlib import Path
 
 from skep.cli.install.stacks.plan import PlannedStack, StacksPlan
 from skep.cli.install.stacks.server import DeployEffects, workloads_in
-from skep.cli.output import INDENT, cut, plain, remark_line
+from skep.cli.terminal.output import INDENT, cut, plain, remark_line
 from skep.installation.builds.origins import Source
 from skep.model.builds.builds import commit_label
 from skep.specs.compose.builds import ServiceBuild

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from itertools import takewhile
 from shutil import get_terminal_size
 
-from skep.cli.board import active_board
-from skep.cli.output import flush, say
-from skep.cli.wrapping import INDENT, broken, display_width
+from skep.cli.terminal.board import active_board
+from skep.cli.terminal.output import flush, say
+from skep.cli.terminal.wrapping import INDENT, broken, display_width
 
 HEADING = "Warnings from above:"
 

@@ -7,19 +7,19 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from skep.cli.board import tell_above
-from skep.cli.client import Client
-from skep.cli.domain_lines import domains, results_text
-from skep.cli.errors import CommandError
-from skep.cli.failed_release import workloads_of
+from skep.cli.connection.client import Client
 from skep.cli.install.builds import copies_of
 from skep.cli.install.short.failure import FailedRelease, is_failed_release
 from skep.cli.install.short.plan import effect_lines, jobs_of
 from skep.cli.install.stacks.server import DeployEffects
-from skep.cli.output import INDENT, plain
 from skep.cli.responses import DeployView, KeyView, MemberView
-from skep.cli.wait import Goal, ProgressLine
-from skep.cli.watched import is_watched
+from skep.cli.terminal.board import tell_above
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, plain
+from skep.cli.views.domain_lines import domains, results_text
+from skep.cli.waits.failed_release import workloads_of
+from skep.cli.waits.wait import Goal, ProgressLine
+from skep.cli.waits.watched import is_watched
 from skep.model.formats.sizes import size_text
 from skep.specs.compose.folder import FolderStack
 

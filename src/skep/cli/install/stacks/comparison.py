@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterable, Iterator
 
-from skep.cli.client import is_outage
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import is_outage
 from skep.cli.install.stacks.options import Pull
 from skep.cli.install.stacks.server import DeployedStack, StackServer, workloads_in
-from skep.cli.output import plain
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain
 from skep.model import suggest
 from skep.model.suggest import SiteKind
 from skep.planner.stacks.delivery import Verdict, judge, needs_of

@@ -6,16 +6,16 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 
-from skep.cli.board import active_board
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
+from skep.cli.connection.polling import poll
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, StackServer
-from skep.cli.output import flush, say
-from skep.cli.polling import poll
-from skep.cli.wait import Goal, Narrator, PlainProgress, wait_for
-from skep.cli.watched import await_watch
+from skep.cli.terminal.board import active_board
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import flush, say
+from skep.cli.waits.wait import Goal, Narrator, PlainProgress, wait_for
+from skep.cli.waits.watched import await_watch
 from skep.planner.stacks.delivery import awaited_first, waves
 from skep.specs.compose.folder import FolderStack
 

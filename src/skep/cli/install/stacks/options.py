@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from skep.cli.command_table import WAIT_S
+from skep.cli.grammar.command_table import WAIT_S
 from skep.cli.install.machines import WHY
 from skep.specs.compose.builds import ServiceBuild
 

@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from skep.cli.client import Client
-from skep.cli.errors import CommandError
+from skep.cli.connection.client import Client
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, is_certain_refusal
-from skep.cli.output import INDENT, plain, remark_line
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import INDENT, plain, remark_line
 from skep.installation.stack_files import first_install_remarks
 from skep.model.json import JsonObject, value_at
 from skep.model.remarks import Remark, Severity, as_notes

@@ -5,11 +5,12 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from skep.cli import responses
-from skep.cli.api_requests import quoted
-from skep.cli.client import Client
-from skep.cli.errors import CommandError, ServerRefusalError
+from skep.cli.connection.api_requests import quoted
+from skep.cli.connection.client import Client
+from skep.cli.inputs.sender import sender_body
+from skep.cli.inputs.spec_files import FILES_TIMEOUT_S
+from skep.cli.inputs.stack_reader import located
 from skep.cli.install.stacks.options import Pull, StackOptions
-from skep.cli.output import INDENT, remark_line, remarks_of
 from skep.cli.responses import (
     ChangeView,
     FieldView,
@@ -21,13 +22,12 @@ from skep.cli.responses import (
     Status,
     UnmanagedStackView,
 )
-from skep.cli.sender import sender_body
-from skep.cli.spec_files import FILES_TIMEOUT_S
-from skep.cli.stack_reader import located
-from skep.cli.stack_tables import plan_lines
-from skep.cli.tables import objects, rollback_detail, shown_state, stopped_services
-from skep.cli.wait import Goal, goals
-from skep.cli.watched import is_watched
+from skep.cli.terminal.errors import CommandError, ServerRefusalError
+from skep.cli.terminal.output import INDENT, remark_line, remarks_of
+from skep.cli.views.stack_tables import plan_lines
+from skep.cli.views.tables import objects, rollback_detail, shown_state, stopped_services
+from skep.cli.waits.wait import Goal, goals
+from skep.cli.waits.watched import is_watched
 from skep.model.builds.builds import COMMIT_FIELD, readable
 from skep.model.phrases import JOB_RUNS_AGAIN
 from skep.model.remarks import Remark, Severity

@@ -1,0 +1,142 @@
+"""Asks about the values of a new sandbox, writes it, and prints what is left to do."""
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+
+from skep.cli.terminal.errors import CommandError
+from skep.cli.terminal.output import plain, say, tell
+from skep.cli.terminal.question import can_ask
+from skep.cli.terminal.secret_input import read_optional
+from skep.installation.folder import Folder, display_path
+from skep.installation.projects.stack_folder import require_new_name, write_stack
+from skep.installation.proxy_update import reaches_sandboxes
+from skep.installation.sandbox_draft import SandboxDraft, new_password
+from skep.installation.secrets import Secrets
+from skep.installation.stack_files import sandbox_names, stack_reader
+from skep.model.domains.domains import has_path, split_domain
+from skep.model.domains.passwords import LOGIN_USER, PASSWORD_VARIABLE
+from skep.model.errors import InvalidError
+from skep.model.folder import ENV_SECRET, SECRETS, STACK_FILE_NAMES
+from skep.planner.sandboxes.addresses import host_names
+from skep.planner.urls.proxies import is_proxy_spec
+from skep.specs.compose.folder import FolderStack
+from skep.specs.compose.sandbox_values import WithheldError, own_secret
+
+_REPLIES = ("inherit", "generate", "type", "empty")
+
+_INTRODUCTION = (
+    "{name} gets no encrypted value of {of} unless it inherits it. Inherit only values that do no harm in a copy, "
+    "and give it test accounts for mail and payments."
+)
+_DATABASE = " It is a database's password, which a restore of the data of {of} needs."
+
+
+def add_sandbox(
+    folder: Folder, name: str, of: str, domain: str, inherited: Sequence[str], variables: Mapping[str, str]
+) -> None:
+    """Write the sandbox `name` of the stack `of`. Without a terminal, the other values stay to be set."""
+    secrets = Secrets.unlock(folder)
+    require_new_name(folder, name)
+    if "." in name:
+        raise CommandError(f"a Swarm allows no dot in the names of services: use {name.replace('.', '-')}")
+    if any("=" in word for word in inherited):
+        raise CommandError("--inherit takes only a name. To give the sandbox its own value, pass --env NAME=VALUE")
+    if of in sandbox_names(folder):
+        raise CommandError(f"{of} is a sandbox itself: name its original. For a preview, see `skep deploy --help`")
+    stacks = stack_reader(folder, secrets, named=[of])()
+    original = next(stack for stack in stacks if stack.spec.name == of)
+    _check_secrets(name, original)
+    _check_domain(domain, original, stacks)
+    draft = SandboxDraft(name, original, domain, [*dict.fromkeys(inherited)], dict(variables))
+    if can_ask("table"):
+        _ask_about_values(draft, *draft.undecided(secrets))
+    write_stack(secrets, name, draft.files(), draft.own_secrets())
+    say(f"Wrote {display_path(folder.stacks_path / name / STACK_FILE_NAMES[0])}, which is yours to edit.")
+    say(*map(plain, _report(draft, secrets)), *map(plain, _next_steps(draft, secrets, stacks)))
+
+
+def _check_secrets(name: str, original: FolderStack) -> None:
+    """Refuse a name under which a secret of the original would count as the sandbox's own."""
+    for file in sorted(file for file in original.stack.files if file.startswith(f"{SECRETS}/{own_secret(name, '')}")):
+        raise CommandError(f"{original.spec.name} uses {file}, which {name} would take as its own. Choose another name")
+
+
+def _check_domain(domain: str, original: FolderStack, stacks: Sequence[FolderStack]) -> None:
+    if not domain:
+        return
+    if has_path(domain):
+        raise CommandError("--domain: a sandbox needs a whole name, without a path")
+    if not host_names(original.spec.contents):
+        raise CommandError(f"--domain: {original.spec.name} has no domain, so skep cannot tell which service gets it")
+    for stack in (stack for stack in stacks if split_domain(domain)[0] in host_names(stack.spec.contents)):
+        raise CommandError(f"--domain: {domain} belongs to {stack.spec.name}. Choose another name")
+
+
+def _ask_about_values(draft: SandboxDraft, variables: Sequence[str], secrets: Sequence[str]) -> None:
+    of = draft.original.spec.name
+    if variables or secrets:
+        tell(_INTRODUCTION.format(name=draft.name, of=of))
+    for name in variables:
+        hint = _DATABASE.format(of=of) if draft.is_database_password(name) else ""
+        if (value := _value_of(f"Variable {name}.{hint}", _REPLIES)) is None:
+            draft.inherited.append(name)
+        else:
+            draft.variables[name] = value
+    for name in secrets:
+        if (value := _value_of(f"Secret {name}.", _REPLIES[:-1])) is None:
+            draft.inherited.append(name)
+        else:
+            draft.secrets[name] = value.encode()
+
+
+def _value_of(question: str, replies: Sequence[str]) -> str | None:
+    """Ask for the sandbox's own value. None means that it inherits the original's."""
+    while True:
+        print(f"{plain(question)} [{'/'.join(replies)}] ", end="", file=sys.stderr, flush=True)
+        if not (line := sys.stdin.buffer.readline()):
+            raise CommandError("nothing was written")
+        typed = line.decode(errors="replace").strip().lower()
+        match next((reply for reply in replies if typed and reply.startswith(typed)), ""):
+            case "inherit":
+                return None
+            case "generate":
+                return new_password()
+            case "empty":
+                return ""
+            case "type" if value := read_optional("Its value: "):
+                return value
+
+
+def _report(draft: SandboxDraft, secrets: Secrets) -> Iterator[str]:
+    if draft.addresses:
+        yield f"These variables got the sandbox's domain: {', '.join(draft.addresses)}."
+    if draft.has_password:
+        command = f"skep secret get {draft.name}{ENV_SECRET}"
+        yield f"Log in as {LOGIN_USER}. `{command}` prints the password as {PASSWORD_VARIABLE}."
+    elif host_names(draft.original.spec.contents):
+        yield "It has no domain, since you gave no --domain. `skep forward` reaches its services."
+    if not draft.suits_previews:
+        yield "For previews, put ${COMPOSE_PROJECT_NAME} into its domain, so that each gets a name of its own."
+    try:
+        warnings = draft.read(secrets).stack.warnings
+    except InvalidError:
+        return
+    own = f"/{draft.name}/"
+    yield from (f"Warning: {warning}" for warning in warnings if own in warning.file)
+
+
+def _next_steps(draft: SandboxDraft, secrets: Secrets, stacks: Sequence[FolderStack]) -> Iterator[str]:
+    try:
+        draft.read(secrets)
+    except InvalidError as error:
+        yield "It cannot be deployed yet:"
+        yield from (f"  {fault}" for fault in error.faults)
+        variables = error.variables if isinstance(error, WithheldError) else ()
+        if passwords := [name for name in variables if draft.is_database_password(name)]:
+            yield f"  To fill it with the data of {draft.original.spec.name}, inherit {', '.join(passwords)}."
+    bodies = ((stack.spec.name, service.body) for stack in stacks for service in stack.spec.contents.services)
+    apart = [name for name, body in bodies if is_proxy_spec(body) and not reaches_sandboxes(body)]
+    if apart and draft.has_password:
+        yield f"The proxy cannot reach sandboxes yet. Run `skep add {apart[0]} --update`, and deploy it."
+    install = "" if secrets.folder.marker.swarm_id else " after `skep install`"
+    yield f"Nothing is deployed yet. Commit the folder, and run `skep deploy {draft.name}`{install}."
