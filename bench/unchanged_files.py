@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.e2e.laptop import Laptop
-from tests.e2e.sets.one_host import REPOSITORY, backed_up_host
+from tests.e2e.stack_backups.one_host import REPOSITORY, backed_up_host
 from tests.engines.host import host_engine
 from tests.engines.restic import RestServer
 

@@ -56,10 +56,10 @@ PARTS = (
     Part(
         "data",
         "Pins, backups, restores and moves",
-        "planner/backups contract/test_restic*.py contract/test_freezer.py contract/test_swapper.py "
+        "planner/volume_backups contract/test_restic*.py contract/test_freezer.py contract/test_swapper.py "
         "contract/test_container_files.py",
     ),
-    Part("sets", "Backups, restores and drills of whole stacks", "planner/sets"),
+    Part("stack_backups", "Backups, restores and drills of whole stacks", "planner/stack_backups"),
     Part("sandboxes", "Closed copies of stacks", "planner/sandboxes"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts planner/logs notify"),
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),
@@ -80,7 +80,7 @@ QUICK = Part(
     "scripts/test",
     "model planner controller settings cli/test_commands.py upgrades/test_released_formats.py "
     "specs/compose specs/test_parse.py specs/test_faults.py "
-    "sim/core/test_controller.py sim/stacks/test_stack_deploys.py sim/data/test_data_holds.py "
+    "sim/core/test_controller.py sim/stacks/test_stack_deploys.py sim/data/test_data_blocks.py "
     "e2e/machines/test_smoke.py e2e/containers/test_state_manager_document.py e2e/infrakit/test_flavor_walk.py",
 )
 """A newcomer's first command must not depend on winning races, so list only tests whose results ignore timing.

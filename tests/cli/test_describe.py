@@ -13,7 +13,7 @@ from skep.cli.terminal.output import Table
 from skep.cli.views.describe import advice_for, description
 from skep.cli.views.tables import replicas, state_of
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.revisions import begin
+from skep.controller.state.revisions import begin
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import described, key_view
 from skep.model.spec import Port, WorkloadSpec

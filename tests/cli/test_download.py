@@ -1,4 +1,4 @@
-"""`skep stack download` against the real route. tests/e2e/sets/test_download.py has real restic behind it."""
+"""`skep stack download` against the real route. tests/e2e/stack_backups/test_download.py has real restic behind it."""
 
 import io
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.controller.sets.downloads import Deliver
+from skep.controller.stack_backups.downloads import Deliver
 from skep.model.errors import DisconnectedError, NotFoundError, RejectedError
 from skep.model.stack_backups.downloads import Download, DownloadRequest, Inventory
 from tests.api.front_double import FrontDouble

@@ -12,7 +12,7 @@ import pytest
 
 from skep.cli.grammar.completion import complete_names
 from skep.cli.terminal.values import restore_point
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.installation.selection import FOLDER_FLAG, with_site_commands
 from skep.model.errors import NotReadyError
 from skep.model.spec import StackSpec

@@ -16,7 +16,7 @@ from skep.model.restic.restic import (
     Read,
     Restore,
 )
-from skep.planner.backups.restic_batches import snapshot_saved_by
+from skep.planner.volume_backups.restic_batches import snapshot_saved_by
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.contract.restic_beds import CLUSTER, Bed, cause, listed, new_volume, saved
 

@@ -16,8 +16,8 @@ from skep.model.disks.cleaning import HeldImage
 from skep.model.docker.engine import DataVolume
 from skep.model.docker.lookups import LookupFailure, RegistryError
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.disks.images import decide
+from skep.planner.volume_backups.saved_builds import layers_digest
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 
 # --- volumes, networks, images ----------------------------------------------------------------------------

@@ -11,13 +11,13 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random
 
-from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.site_pause import SitePause
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.site_pause import SitePause
+from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import build_restic_image
 from skep.model.docker.engine import StaticCluster

@@ -7,7 +7,7 @@ from uuid import uuid4
 import pytest
 
 from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder, FreezeState, staged_name
-from skep.planner.backups.long_freezes import cause_text
+from skep.planner.volume_backups.long_freezes import cause_text
 from skep.system.clock import SystemClock
 from skep.system.ssh.freezer import FREEZES, SshFreezer
 from tests.e2e.waiting import WITHIN_S, eventually

@@ -41,8 +41,8 @@ from skep.model.restic.restic import (
     SnapshotKind,
     Space,
 )
-from skep.planner.backups.restic_requests import service_body
-from skep.planner.backups.retention import surplus_backups
+from skep.planner.volume_backups.restic_requests import service_body
+from skep.planner.volume_backups.retention import surplus_backups
 from tests.contract.batch_checks import BATCH_CHECKS
 from tests.contract.change_checks import (
     a_read_of_changes_finds_each_missing_pack,
@@ -507,7 +507,7 @@ async def a_false_start_is_repeated_by_a_swarm(bed: RealBed) -> None:
         return body
 
     with (
-        patch("skep.controller.backups.restic_jobs.service_body", without_program),
+        patch("skep.controller.volume_backups.restic_jobs.service_body", without_program),
         patch("skep.model.docker.swarm_errors._BUSY_SECRETS", re.compile("/absent")),
     ):
         await bed.jobs.create(order)

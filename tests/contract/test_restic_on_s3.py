@@ -10,7 +10,7 @@ import pytest
 from skep.model.logs.logs import LogLine
 from skep.model.restic.restic import JobFailure, ListSnapshots, Order, Repository
 from skep.model.runs.runs import RunState, Verdict
-from skep.planner.backups import restic_output
+from skep.planner.volume_backups import restic_output
 from tests.engines.restic import PASSWORD, programs
 from tests.engines.s3 import KEY_ID, REFUSALS, SECRET_KEY, refusing_server, s3_server
 

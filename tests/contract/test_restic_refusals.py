@@ -10,7 +10,7 @@ import pytest
 from skep.model.logs.logs import LogLine
 from skep.model.restic.restic import Cause, Check, Done, ListSnapshots, Order, Outcome, Read, Repository, Restore
 from skep.model.runs.runs import RunState, Verdict
-from skep.planner.backups import restic_output
+from skep.planner.volume_backups import restic_output
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.restic import PASSWORD, loopback_rest_server, programs, read
 from tests.engines.s3 import CAP_EXCEEDED, KEY_ID, SECRET_KEY, faulty_server

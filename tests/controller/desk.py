@@ -8,7 +8,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.control_plane import ControlPlane
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.loop.wakeups import Wakeups
-from skep.controller.repository.records import RecordRepository
+from skep.controller.state.records import RecordRepository
 from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record

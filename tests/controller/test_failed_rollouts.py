@@ -5,8 +5,8 @@ from typing import Literal
 import pytest
 
 from skep.controller.loop.reconciler import FailedRollouts
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.revisions import as_settled
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.revisions import as_settled
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.state import ActionFailure, Desired, Ledger, Limits, Record

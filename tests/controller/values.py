@@ -1,6 +1,6 @@
 """Short ways to say the values that control works with."""
 
-from skep.controller.repository.ledger import Observation, Outcome
+from skep.controller.state.ledger import Observation, Outcome
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from skep.model.logs.logs import LogLine
 from skep.model.restic.restic import HELPER_LABEL
-from skep.planner.sets.app_requests import CUT_CODE, EMPTY_CODE, FOLDER, FULL_CODE, NO_ROOM_CODE
+from skep.planner.stack_backups.app_requests import CUT_CODE, EMPTY_CODE, FOLDER, FULL_CODE, NO_ROOM_CODE
 from tests.fakes.restic import TICK_S, Content, FakeRestic, writers
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from skep.model.docker.engine import Volume
 from skep.model.logs.logs import SECOND_NS, LogLine
 from skep.model.restic.restic import HELPER_LABEL, Repository
 from skep.model.runs.runs import RUN_LABEL
-from skep.planner.backups.restic_batches import INCOMPLETE_CODE, REPEAT_S
-from skep.planner.backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENT_CODE
+from skep.planner.volume_backups.restic_batches import INCOMPLETE_CODE, REPEAT_S
+from skep.planner.volume_backups.restic_requests import DISK_FULL_CODE, NO_VOLUME_CODE, SILENT_CODE
 from tests.fakes.kernel import Kernel
 
 if TYPE_CHECKING:

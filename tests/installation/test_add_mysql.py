@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.spec import StackSpec
-from skep.planner.backups.policy_checks import ClusterFacts
-from skep.planner.sets.policy_checks import set_faults
+from skep.planner.stack_backups.policy_checks import set_faults
+from skep.planner.volume_backups.policy_checks import ClusterFacts
 from tests.installation.projects import Site
 
 WORDPRESS = """

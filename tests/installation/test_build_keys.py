@@ -14,8 +14,8 @@ from skep.installation.server_settings import read_settings
 from skep.installation.stack_files import stack_reader
 from skep.model.builds.build_record import decode_records, encode_records, image_of
 from skep.model.errors import InvalidError
-from skep.planner.backups.database_files import can_read
 from skep.planner.builds import Spread, plan_note
+from skep.planner.volume_backups.database_files import can_read
 from skep.specs.short_forms import image_fault
 from tests.cli.shell import run_skep
 from tests.installation.folders import make_folder, record_builds_in

@@ -26,7 +26,7 @@ from skep.model.builds.build_record import BuildRecord
 from skep.model.errors import RefusedError, RejectedError
 from skep.model.json import value_at
 from skep.model.stack import StackService
-from skep.planner.holds.notes import blackout_note
+from skep.planner.held_requests.notes import blackout_note
 from tests.engines.git import commit, git
 from tests.fakes.installed_host import FakeHosts
 from tests.installation.folders import make_folder, make_old, record_builds_in, use_home, with_new_key

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from skep.cli.install.source import ignore_warnings
-from skep.controller.repository.revisions import changes, shown_spec
+from skep.controller.state.revisions import changes, shown_spec
 from skep.installation.env_encryption import encrypt_env
 from skep.installation.folder import Folder
 from skep.installation.secrets import Secrets

@@ -25,7 +25,7 @@ LINUX_PROGRAMS = ("flock", "setsid", "setpriv", "timeout", "sha256sum", "ip", "s
 HARMLESS = {
     "cli/commands/web.py: /proc/self/loginuid": "falls back to the process's user",
     "cli/inputs/stack_reader.py: /proc/": "only compares a path with it",
-    "planner/backups/restic_batches.py: /dev/shm/batch": "in a script that runs in a container",
+    "planner/volume_backups/restic_batches.py: /dev/shm/batch": "in a script that runs in a container",
     "infrakit/cli/connection/client.py: socket.SO_PEERCRED": "only for plugins, which run beside a server",
 }
 

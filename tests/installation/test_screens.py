@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.planner.backups.restic_tags import ORIGIN_TAG
+from skep.planner.volume_backups.restic_tags import ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.installation.screen_site import COLUMNS, LINES, QUESTION, Screen, ScreenSite, on_terminal, screen_site
 from tests.sim.installation.test_rebuild import retag

@@ -4,7 +4,7 @@ import gc
 import json
 import weakref
 
-from skep.controller.repository.specs import Author, SpecCatalog
+from skep.controller.state.specs import Author, SpecCatalog
 from skep.model.spec import Key, Kind
 from skep.model.text_cache import RECENT_BYTES, cache_recent, cache_while_kept, keep
 from skep.store.documents import spec_of

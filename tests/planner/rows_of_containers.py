@@ -12,7 +12,7 @@ PLACES = [
     Row("a member is made where the fewest are (N36)", numbered(3, "ab"), "1=m1@a 2=m2@b 7=m3@b", "", ()),
     Row("of equal places the first", numbered(3, "ab"), "1=m1@a 2=m2@b", "create 3 Missing @a"),
     Row(
-        "what is drafted counts as well",
+        "what is chosen counts as well",
         numbered(5, "abc"),
         "1=m1@a",
         "create 2 Missing @b, create 3 Missing @c, create 4 Missing @a, create 5 Missing @b",

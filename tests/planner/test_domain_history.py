@@ -11,8 +11,8 @@ from skep.model.domains.held_requests import HoldEnd
 from skep.model.domains.urls import DomainView, UrlCheck, UrlReply, UrlState
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferState
-from skep.planner.urls.annotations import of_backups
-from skep.planner.urls.history import (
+from skep.planner.domains.annotations import of_backups
+from skep.planner.domains.history import (
     KEPT_S,
     WAITS_MAX,
     Recording,
@@ -24,8 +24,8 @@ from skep.planner.urls.history import (
     with_hold_end,
     with_probe,
 )
-from skep.planner.urls.targets import Result, Target
-from skep.planner.urls.watch import Probe, Watch
+from skep.planner.domains.targets import Result, Target
+from skep.planner.domains.watch import Probe, Watch
 
 STATES = {"+": UrlState.ANSWERING, "-": UrlState.FAILING, "h": UrlState.HALTED, "?": UrlState.UNKNOWN}
 

@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.domains.urls import UrlReply
 from skep.model.stack import ServiceOptions
-from skep.planner.urls.targets import targets_of
+from skep.planner.domains.targets import targets_of
 
 PATHS = ("a.test/media", "a.test/media/videos")
 

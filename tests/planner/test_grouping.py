@@ -8,9 +8,9 @@ import pytest
 from skep.model.builds.builds import BUILD_PREFIX
 from skep.model.views.overview import Attention, DiskSummary, ProblemView, Remedy, RootFault, ServiceSummary, Suspect
 from skep.planner.alerts.text import text_of, title_of
-from skep.planner.backups.lost_nodes import BRING_BACK, ClusterBackups, advised_node
 from skep.planner.explain.problems import by_urgency
 from skep.planner.grouping import Circumstances, grouped
+from skep.planner.volume_backups.lost_nodes import BRING_BACK, ClusterBackups, advised_node
 from skep.planner.volumes.pins import waiting
 from tests.planner.alerts.test_outbox import EVER, NOON_S, messages
 

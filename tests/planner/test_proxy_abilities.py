@@ -7,9 +7,9 @@ from skep.installation.proxy_stack import proxy_stack
 from skep.model.domains.proxy_settings import HOLD_TLS_TRANSPORT, HOLD_TRANSPORT, TLS_TRANSPORT
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents
-from skep.planner.doctor.hold_lines import missing_hold_lines
-from skep.planner.urls.certificates import CertificateSource, certificate_sources
-from skep.planner.urls.proxy_abilities import has_transports, keeps_names_inside, reloads_quickly
+from skep.planner.doctor.held_request_lines import missing_hold_lines
+from skep.planner.domains.certificates import CertificateSource, certificate_sources
+from skep.planner.domains.proxy_abilities import has_transports, keeps_names_inside, reloads_quickly
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 

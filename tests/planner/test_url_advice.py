@@ -6,12 +6,12 @@ import pytest
 
 from skep.model.domains.urls import UrlFault, UrlReply
 from skep.model.stack import ServiceOptions
-from skep.planner.urls.advice import lagging_advice, serving_advice, way_advice
-from skep.planner.urls.certificates import certificate_sources, failed_order
-from skep.planner.urls.disruptions import Disruption
-from skep.planner.urls.proxies import Proxy
-from skep.planner.urls.targets import ProxyReply, Result, targets_of
-from skep.planner.urls.watch import failure_of
+from skep.planner.domains.advice import lagging_advice, serving_advice, way_advice
+from skep.planner.domains.certificates import certificate_sources, failed_order
+from skep.planner.domains.disruptions import Disruption
+from skep.planner.domains.proxies import Proxy
+from skep.planner.domains.targets import ProxyReply, Result, targets_of
+from skep.planner.domains.watch import failure_of
 
 SHOP, WIKI = targets_of("web", ServiceOptions(domains=("shop.test", "wiki.lan")))
 PROXY = Proxy("proxy_traefik", "task", "id", "a", "192.0.2.11")

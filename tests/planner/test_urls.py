@@ -6,13 +6,13 @@ import pytest
 
 from skep.model.domains.urls import UrlCheck, UrlFault, UrlRecord, UrlReply, UrlState
 from skep.model.stack import ServiceOptions
-from skep.planner.urls.certificates import FailedOrder, failed_order
-from skep.planner.urls.disruptions import Disruption, may_need
-from skep.planner.urls.listeners import is_reachable, listening_addresses
-from skep.planner.urls.proxies import Proxy
-from skep.planner.urls.reports import Watched, url_problems
-from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of
-from skep.planner.urls.watch import Probe, Watch, after, failure_of
+from skep.planner.domains.certificates import FailedOrder, failed_order
+from skep.planner.domains.disruptions import Disruption, may_need
+from skep.planner.domains.listeners import is_reachable, listening_addresses
+from skep.planner.domains.proxies import Proxy
+from skep.planner.domains.reports import Watched, url_problems
+from skep.planner.domains.targets import ProxyReply, Result, Target, targets_of
+from skep.planner.domains.watch import Probe, Watch, after, failure_of
 from skep.specs.stack_service import workload_of
 from tests.specs.compose.reading import read, web
 

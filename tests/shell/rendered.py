@@ -31,12 +31,12 @@ from skep.model.stack import ServiceOptions
 from skep.model.stack_backups.downloads import Download
 from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder
 from skep.model.volume_backups.swaps import SwapAction, SwappedVolume
-from skep.planner.backups import restic_batches, restic_requests
 from skep.planner.doctor import mounts
 from skep.planner.doctor import requests as doctor
-from skep.planner.sets import app_requests, recipes
-from skep.planner.sets.downloads import with_load
-from skep.planner.urls import connections as proxy_connections
+from skep.planner.domains import connections as proxy_connections
+from skep.planner.stack_backups import app_requests, recipes
+from skep.planner.stack_backups.downloads import with_load
+from skep.planner.volume_backups import restic_batches, restic_requests
 from skep.planner.volumes.database_logins import ACCOUNTS
 from skep.plugins.docker import containers
 from skep.plugins.flavors import swarm_script, zookeeper

@@ -7,7 +7,7 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.repository.ledger import Observation, Outcome, advance, begin, forgive, settle
+from skep.controller.state.ledger import Observation, Outcome, advance, begin, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import REMOVALS, Action, ActionKind, Plan
 from skep.model.state import Desired, Entry, Health, Ledger, Life, Member, Observed, Phase

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from skep.controller.repository.revisions import shown_spec
+from skep.controller.state.revisions import shown_spec
 from skep.model.spec import WorkloadSpec
 from skep.specs.canonical import from_json, to_json
 from skep.specs.parse import SourceFile, parse, read

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.controller.repository.revisions import changes, shown_spec
+from skep.controller.state.revisions import changes, shown_spec
 from skep.model.placeholders import for_swarm
 from skep.model.spec import Spec, WorkloadSpec
 from skep.specs.canonical import to_json

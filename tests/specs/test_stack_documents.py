@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.controller.repository.revisions import changes
+from skep.controller.state.revisions import changes
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency
 from skep.specs.canonical import from_json, hidden_text, to_json

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.controller.repository.revisions import changes, shown_spec
+from skep.controller.state.revisions import changes, shown_spec
 from skep.model.errors import InvalidError
 from skep.model.spec import Mount, Port, StackSpec, WorkloadSpec
 from skep.model.stack import StackContents, StackData, StackService

@@ -10,7 +10,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.errors import NotFoundError, RefusedError, SkepError
 from skep.store.backup import RESTORED_DOCUMENT, back_up, restore
 from skep.store.sqlite import SqliteStore

@@ -13,8 +13,8 @@ import pytest
 
 from skep.model.logs.logs import LogLine
 from skep.model.restic.restic import BatchPlace
-from skep.planner.backups import restic_batches
-from skep.planner.backups.restic_batches import BATCH_SCRIPT, SLOT_KIB, SLOTS_MAX, SLOTS_MIN, BatchEntry
+from skep.planner.volume_backups import restic_batches
+from skep.planner.volume_backups.restic_batches import BATCH_SCRIPT, SLOT_KIB, SLOTS_MAX, SLOTS_MIN, BatchEntry
 
 ORDER_SCRIPT = """
 trap 'echo stop >>events; exit 130' TERM

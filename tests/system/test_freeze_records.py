@@ -1,6 +1,6 @@
 """When a host vouches for a parent: the real scripts on a folder, with stand-ins for Docker and systemd.
 
-tests/e2e/sets/test_parents.py shows on a real host that restic then saves the right content.
+tests/e2e/stack_backups/test_parents.py shows on a real host that restic then saves the right content.
 """
 
 import os

@@ -11,8 +11,14 @@ import pytest
 
 from skep.model.json import list_at
 from skep.model.restic.restic import Action, Backup, CopyVolume, Init, Lock, Order, Restore
-from skep.planner.backups.restic_requests import DISK_FULL_CODE, FULL_DISK_S, SILENT_CODE, JobInputs, container_body
-from skep.planner.sets.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT
+from skep.planner.stack_backups.app_requests import CHORE_SCRIPT, COMMAND_SCRIPT
+from skep.planner.volume_backups.restic_requests import (
+    DISK_FULL_CODE,
+    FULL_DISK_S,
+    SILENT_CODE,
+    JobInputs,
+    container_body,
+)
 from tests.engines.disks import LoopDisk, loop_disk
 
 ROWS = "new rows\n"

@@ -18,8 +18,8 @@ from skep.api.revocations import CERTIFICATES_PATH, LINKS_PATH
 from skep.controller.loop.late_calls import LATE_PATH
 from skep.controller.operations.drain_queue import DRAINED_PATH, DRAINING_PATH
 from skep.controller.operations.logs.keepers import LOG_NODES_PATH
-from skep.controller.repository.records import RESTORED_PATH
-from skep.controller.repository.site_pause import _SITE
+from skep.controller.state.records import RESTORED_PATH
+from skep.controller.state.site_pause import _SITE
 from skep.model.alerts import Outbox
 from skep.model.builds.build_views import KnownBuilds
 from skep.model.builds.layers import CopiedBuilds
@@ -49,7 +49,7 @@ from skep.model.swarm.nodes import DataDrain
 from skep.model.unsaved import UnsavedRecord
 from skep.model.volume_backups.transfers import StoredTransfers
 from skep.model.volumes.volumes import Pin
-from skep.planner.backups.restic_tags import listing_of
+from skep.planner.volume_backups.restic_tags import listing_of
 from skep.store import documents
 from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
 from skep.system.ssh.keys import HOST_KEYS

@@ -17,8 +17,8 @@ from skep.model.domains.domain_history import (
     Wait,
 )
 from skep.model.domains.urls import DomainView, UrlState
+from skep.planner.domains.history import outages
 from skep.planner.explain.server_problems import pause_problem
-from skep.planner.urls.history import outages
 from tests.cli.top.domains import ADVICE, advised, answering, misdirected, with_domains
 from tests.cli.top.overviews import NOW_S, PROBLEMS, healthy
 from tests.web.browser import checked_page, visit

@@ -19,7 +19,6 @@ from skep.api.listeners.web_server import WebServer
 from skep.api.listing import Listing
 from skep.api.messages import message_schemas
 from skep.api.revocations import Revocations
-from skep.api.routes.backups import backups_router
 from skep.api.routes.build_records import build_records_router
 from skep.api.routes.builds import builds_router
 from skep.api.routes.charts import charts_router
@@ -48,12 +47,13 @@ from skep.api.routes.revocations import revocations_router
 from skep.api.routes.runs import jobs_router, runs_router
 from skep.api.routes.service_changes import service_changes_router
 from skep.api.routes.session import session_router
-from skep.api.routes.sets import sets_router
 from skep.api.routes.source import source_router
+from skep.api.routes.stack_backups import sets_router
 from skep.api.routes.stacks import deliveries_router, deploy_router, services_router, unmanaged_router
 from skep.api.routes.state_manager import reference_status_router, submit_router
 from skep.api.routes.status import images_router, status_router
 from skep.api.routes.urls import urls_router
+from skep.api.routes.volume_backups import backups_router
 from skep.api.routes.volumes import volumes_router
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import Fault, InvalidError

@@ -15,10 +15,10 @@ from skep.controller.features.dependencies import Dependencies, Options, Server
 from skep.controller.features.wiring import build_features
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler, WorkerPool
-from skep.controller.repository.records import RecordRepository
 from skep.controller.sandboxes.rescues import Rescues
-from skep.controller.sets.ages import BackupAgeReader
-from skep.controller.sets.downloads import Downloads
+from skep.controller.stack_backups.ages import BackupAgeReader
+from skep.controller.stack_backups.downloads import Downloads
+from skep.controller.state.records import RecordRepository
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of

@@ -16,12 +16,12 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import policy_of
-from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import policy_of
+from skep.controller.state.stack_workloads import scaled_count, wanted_workloads
+from skep.controller.state.volume_transfers import TransferRecords
 from skep.model.backup_policy import BackupPolicy, StackPolicy
 from skep.model.docker.engine import Node, Service, Volume
 from skep.model.domains.held_requests import without_carriers
@@ -59,10 +59,10 @@ from skep.model.volumes.volumes import (
     with_pins,
     with_volumes,
 )
-from skep.planner.backups.members import members_of
-from skep.planner.backups.records import old_copies_by_node
-from skep.planner.backups.targets import spare_node
 from skep.planner.render.service_spec import FINGERPRINT_LABEL, image_of
+from skep.planner.volume_backups.members import members_of
+from skep.planner.volume_backups.records import old_copies_by_node
+from skep.planner.volume_backups.targets import spare_node
 from skep.planner.volumes.changes import require_settled, survey_of
 from skep.planner.volumes.first_use import NewVolume, held_pins, known_search, needs_search
 from skep.planner.volumes.new_paths import (
@@ -525,7 +525,7 @@ class Pins:
         if not (seen.has or has_run) and (policy := (await self.policies(user.cluster, specs)).get(volume)):
             new = NewVolume(user.cluster, volume, policy.to, found, (await self._clusters.state(user.cluster)).id)
             search = known_search(new, self.transfers.document(user.cluster, volume))
-            if search is None or search.holds_service:
+            if search is None or search.blocks_service:
                 return new
         return pin_to(volume, found, labelled=True)
 

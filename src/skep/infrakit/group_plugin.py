@@ -29,7 +29,7 @@ from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
 from skep.model.state import EVERYTHING, Life, Phase
 from skep.model.views.views import Caller
-from skep.planner.data_holds import explain_hold
+from skep.planner.data_blocks import explain_block
 from skep.ports import Clock, DrainRequest, Plugins
 from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned
 from skep.specs.parse import SourceFile, parse
@@ -390,7 +390,7 @@ class CommittedGroups:
         if seen is None:
             raise UnavailableError(f"Group '{key.name}' has not been observed yet; nothing was destroyed")
         if holders := [member for member in seen.observed.members if member.id in instances and member.volumes]:
-            raise RefusedError(f"nothing was destroyed: {explain_hold(holders)}")
+            raise RefusedError(f"nothing was destroyed: {explain_block(holders)}")
 
     async def _destroy_machine(self, spec: GroupSpec, machine: InstanceDescription) -> None:
         flavor = self._plugins.flavor(spec.flavor.plugin)

@@ -21,9 +21,9 @@ from skep.model.folder import GENERATED_FILE
 from skep.model.json import JsonObject
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.planner.doctor.proxy_lines import ProxyLines, missing_lines
+from skep.planner.domains.proxies import is_proxy_spec
+from skep.planner.domains.proxy_abilities import reads_swarm
 from skep.planner.stacks.objects import references
-from skep.planner.urls.proxies import is_proxy_spec
-from skep.planner.urls.proxy_abilities import reads_swarm
 from skep.specs.compose.folder import FolderStack
 from skep.system.files import write_atomically
 

@@ -19,7 +19,7 @@ from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.model.remarks import Remark
 from skep.model.restic.restic import Repository
-from skep.planner.sets.usual_policy import Surroundings, on_new_swarm
+from skep.planner.stack_backups.usual_policy import Surroundings, on_new_swarm
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
 from skep.specs.compose.folder import (

@@ -1,16 +1,16 @@
-"""The data types that all other packages share: frozen dataclasses, enums and pure functions, without I/O.
+"""The nouns that all other packages share: frozen types, names, and the rules that need nothing else. It does no I/O.
 
-The types follow one reconcile, which compares an object (a group, a workload or a stack) with its spec:
+The modules at this level follow one reconcile, which compares an object (a group, a workload or a stack) with its spec:
 
 - `spec.py`: what the user has declared, parsed and with defaults filled in. `stack.py` has the parts of a stack.
 - `state.py`: what the planner reads. `Desired` comes from the spec, and `Observed` lists the object's members: its
   machines, containers or Swarm service. The `Ledger` lists the actions in flight, so that a restart resumes them.
 - `plan.py`: what the planner decides, as actions and as notes about work left undone.
-- `views.py`, `volume_views.py` and `overview.py`: what the API shows.
+- `views/`: what the API shows.
 
-Read these first, in this order. `engine.py` mirrors Docker's objects, and `machine.py` those of InfraKit's plugins.
-`errors.py` has the exceptions, named after what the caller should do. Most other modules hold the types of one
-feature, such as `alerts.py`, `maintenance.py` or `runs.py`.
+Read these first, in this order. `docker/` mirrors Docker's objects, and `machine.py` those of InfraKit's plugins.
+`errors.py` has the exceptions, named after what the caller should do. Most other folders and modules have one subject,
+under the name that it has in `planner/` and `controller/`, such as `domains/`, `stack_backups/` or `maintenance.py`.
 
 Take care when you change a type:
 

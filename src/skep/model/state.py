@@ -127,7 +127,7 @@ class Member:
     moves_to: the other group that now lists this host, if any.
     finished: all replicas of a service have completed, and no scheduler starts it again.
     spec_ms: the time of the spec that created or last updated it, or 0 (model/swarm/spec_time.py).
-    volumes: the pinned volumes on a machine's disk (planner/data_holds.py).
+    volumes: the pinned volumes on a machine's disk (planner/data_blocks.py).
     advice: the moves that would free it, if it is kept for its volumes and the Swarm could be read.
     exits: those of a service's newest release that Swarm still lists.
     server_exit: a message if replicas of a server have exited with code 0, and Swarm leaves them down.

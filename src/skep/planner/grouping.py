@@ -13,9 +13,9 @@ from skep.model.docker.swarm_errors import is_out_of_space
 from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.state import VolumeTrouble
 from skep.model.views.overview import Attention, DiskSummary, ProblemView, RootFault, ServiceSummary, Suspect
+from skep.planner.domains.reports import no_answer
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import by_urgency
-from skep.planner.urls.reports import no_answer
 
 NOTICE_S = 120.0
 """A backup or a request may fail this long before its cause is found."""

@@ -6,28 +6,28 @@ from dataclasses import dataclass, replace
 from skep.model.plan import Action, ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, HEALTH, Desired, Health, Life, Member, Observed, Role
-from skep.planner.data_holds import holds_data
-from skep.planner.draft import Draft
+from skep.planner.data_blocks import holds_data
 from skep.planner.members import Census, health_known, is_current, is_cut_off
+from skep.planner.plan_builder import PlanBuilder
 
 
-def start_stopped(draft: Draft) -> None:
+def start_stopped(builder: PlanBuilder) -> None:
     """Restart stopped machines. Replace a machine after too many failed starts, unless it is a manager.
 
     A machine with pinned data is started again and again, beside its replacement.
     """
-    for member in draft.untouched():
-        if member.life is not Life.STOPPED or _is_unneeded(draft, member):
+    for member in builder.untouched():
+        if member.life is not Life.STOPPED or _is_unneeded(builder, member):
             continue
-        if _will_not_start(draft.census, member) and not draft.holds(member):
-            draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
+        if _will_not_start(builder.census, member) and not builder.holds(member):
+            builder.remove(member, Reason.DEAD, limit=builder.census.desired.limits.parallel)
         else:
-            draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
+            builder.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
 
 
-def _is_unneeded(draft: Draft, member: Member) -> bool:
+def _is_unneeded(builder: PlanBuilder, member: Member) -> bool:
     """Whether a stopped machine is surplus, and so stays off. Managers are restarted, as their vote may be needed."""
-    return member.id in draft.unwanted and not _votes(draft.census.desired)
+    return member.id in builder.unwanted and not _votes(builder.census.desired)
 
 
 def _votes(desired: Desired) -> bool:
@@ -39,11 +39,11 @@ def _will_not_start(census: Census, member: Member) -> bool:
     return member.life is Life.STOPPED and not member.in_maintenance and _starts_exhausted(census, member)
 
 
-def replace_beside_unstartable(draft: Draft) -> None:
+def replace_beside_unstartable(builder: PlanBuilder) -> None:
     """Replace the machines with pinned data whose starts have failed, also during another attempt."""
-    for member in draft.census.staying:
-        if _will_not_start(draft.census, member) and draft.holds(member):
-            draft.replace_beside(member)
+    for member in builder.census.staying:
+        if _will_not_start(builder.census, member) and builder.holds(member):
+            builder.replace_beside(member)
 
 
 def _starts_exhausted(census: Census, member: Member) -> bool:
@@ -51,59 +51,59 @@ def _starts_exhausted(census: Census, member: Member) -> bool:
     return not _votes(census.desired) and failure is not None and failure.count >= census.desired.limits.start_attempts
 
 
-def replace_unhealthy(draft: Draft) -> None:
+def replace_unhealthy(builder: PlanBuilder) -> None:
     """Replace unhealthy machines one at a time. If too many are unhealthy, assume another cause (N28, N29)."""
-    census = draft.census
+    census = builder.census
     if not health_known(census.observed) or census.desired.in_place or census.desired.hold:
         return
     sick = [m for m in census.staying if is_unhealthy_too_long(census.desired, m) and not m.unreached]
-    _wake_for_the_next(draft)
+    _wake_for_the_next(builder)
     # Unhealthy machines that stay for their data no longer count once they have a replacement.
     with_data = sum(holds_data(census.desired, m) for m in sick)
     replaced = min(with_data, max(0, len(census.staying) + len(census.creating) - census.desired.size))
     if len(sick) - replaced > _unhealthy_max(census.desired):
-        draft.note(NoteKind.REMEDIATION_RESTRICTED, detail=f"{len(sick)} of {census.desired.size} are unhealthy")
+        builder.note(NoteKind.REMEDIATION_RESTRICTED, detail=f"{len(sick)} of {census.desired.size} are unhealthy")
         return
-    free = {m.id for m in draft.untouched()}
+    free = {m.id for m in builder.untouched()}
     for member in sick:
-        if draft.holds(member):
-            draft.replace_beside(member)
+        if builder.holds(member):
+            builder.replace_beside(member)
         elif member.id in free:
-            draft.remove(member, Reason.UNHEALTHY, limit=1)
+            builder.remove(member, Reason.UNHEALTHY, limit=1)
 
 
-def start_created(draft: Draft) -> None:
+def start_created(builder: PlanBuilder) -> None:
     """Start containers that were only created. Remove them if they are outdated or failed to start (W28)."""
-    census = draft.census
+    census = builder.census
     limit = census.desired.limits.parallel
-    for member in draft.untouched():
-        if member.life is not Life.STOPPED or member.id in draft.unwanted:
+    for member in builder.untouched():
+        if member.life is not Life.STOPPED or member.id in builder.unwanted:
             continue
-        if not is_current(census.desired, member) and member.id not in draft.awaited:
-            draft.remove(member, Reason.SUPERSEDED, limit=limit)
+        if not is_current(census.desired, member) and member.id not in builder.awaited:
+            builder.remove(member, Reason.SUPERSEDED, limit=limit)
         elif census.start_was_refused(member):
-            draft.remove(member, Reason.DEAD, limit=limit)
+            builder.remove(member, Reason.DEAD, limit=limit)
         else:
-            draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
+            builder.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
 
 
-def stop_unhealthy(draft: Draft) -> None:
+def stop_unhealthy(builder: PlanBuilder) -> None:
     """Stop unhealthy containers. Each stop counts as an exit, so the restart back-off applies (W30, W37).
 
     All are stopped at once, which costs no capacity; replacements come in batches (W9). Jobs are left to exit.
     """
-    desired = draft.census.desired
-    if not health_known(draft.census.observed) or desired.hold or desired.once:
+    desired = builder.census.desired
+    if not health_known(builder.census.observed) or desired.hold or desired.once:
         return
-    for member in draft.untouched():
-        if member.life is not Life.RUNNING or member.health is not Health.UNHEALTHY or member.id in draft.unwanted:
+    for member in builder.untouched():
+        if member.life is not Life.RUNNING or member.health is not Health.UNHEALTHY or member.id in builder.unwanted:
             continue
         if member.foreign:
             continue
         if member.sick_s >= desired.limits.unhealthy_after_s:
-            draft.try_act(Action(ActionKind.STOP, Reason.UNHEALTHY, member.slot, member.id))
+            builder.try_act(Action(ActionKind.STOP, Reason.UNHEALTHY, member.slot, member.id))
         elif math.isfinite(desired.limits.unhealthy_after_s):
-            draft.wake_in(desired.limits.unhealthy_after_s - member.sick_s)
+            builder.wake_in(desired.limits.unhealthy_after_s - member.sick_s)
 
 
 def is_unhealthy_too_long(desired: Desired, member: Member) -> bool:
@@ -129,13 +129,13 @@ def _unhealthy_max(desired: Desired) -> int:
     return max(1, desired.size // 3)
 
 
-def _wake_for_the_next(draft: Draft) -> None:
+def _wake_for_the_next(builder: PlanBuilder) -> None:
     """Schedule a reconcile for the moment when the next machine has been unhealthy for too long."""
-    for member in draft.census.staying:
+    for member in builder.census.staying:
         if member.sick_s > 0 and not member.in_maintenance:
-            left_s = replaced_in_s(draft.census.desired, member)
+            left_s = replaced_in_s(builder.census.desired, member)
             if left_s > 0:
-                draft.wake_in(left_s)
+                builder.wake_in(left_s)
 
 
 # --- Health timers

@@ -19,9 +19,9 @@ from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Ro
 from skep.model.swarm.nodes import address_of, disowned, is_maintained, label_drift, relabelled, serves
 from skep.model.swarm.spec_time import spec_ms_of
 from skep.model.views.views import EffectView
-from skep.planner.data_holds import holds_data
-from skep.planner.draft import Draft
+from skep.planner.data_blocks import holds_data
 from skep.planner.members import first_to_go, health_known
+from skep.planner.plan_builder import PlanBuilder
 from skep.planner.render.constraints import node_meets
 
 LISTED = "listed"
@@ -282,61 +282,67 @@ def _engine_trouble(facts: HostFacts) -> str:
 # --- Steps of the planner
 
 
-def remove_failed(draft: Draft) -> None:
+def remove_failed(builder: PlanBuilder) -> None:
     """Remove unlisted hosts that are not healthy. A dead manager must go before another one may join."""
-    _remove_unlisted(draft, healthy=False)
+    _remove_unlisted(builder, healthy=False)
 
 
-def add_missing(draft: Draft) -> None:
+def add_missing(builder: PlanBuilder) -> None:
     """Let the listed hosts join that are no members yet."""
-    census = draft.census
+    census = builder.census
     desired = census.desired
     awaited = dict(census.observed.awaited)
     taken = {m.slot for m in census.observed.members} | {e.slot for e in census.ledger.entries}
     for slot in (slot for slot in desired.slots or () if slot not in taken):
         if slot in awaited:
-            draft.note(NoteKind.HELD, slot, f"group {awaited[slot]} hands it over first")
+            builder.note(NoteKind.HELD, slot, f"group {awaited[slot]} hands it over first")
         elif desired.hold:
-            draft.note_hold()
+            builder.note_block()
         else:
-            draft.create(slot, Reason.MISSING)
+            builder.create(slot, Reason.MISSING)
 
 
-def remove_healthy(draft: Draft) -> None:
+def remove_healthy(builder: PlanBuilder) -> None:
     """Remove the other unlisted hosts once all new ones have joined, so that capacity and quorum never dip."""
-    census = draft.census
+    census = builder.census
     present = {m.slot for m in census.staying if m.id not in census.busy} | dict(census.observed.awaited).keys()
     if missing := [slot for slot in census.desired.slots or () if slot not in present]:
-        for member in (m for m in draft.untouched() if m.healthy and m.fingerprint != LISTED and not draft.holds(m)):
-            draft.note(NoteKind.HELD, member.id, f"new hosts join first: {', '.join(missing)}")
+        for member in (
+            m for m in builder.untouched() if m.healthy and m.fingerprint != LISTED and not builder.holds(m)
+        ):
+            builder.note(NoteKind.HELD, member.id, f"new hosts join first: {', '.join(missing)}")
         return
-    _remove_unlisted(draft, healthy=True)
+    _remove_unlisted(builder, healthy=True)
 
 
-def _remove_unlisted(draft: Draft, *, healthy: bool) -> None:
-    census = draft.census
-    unlisted = [m for m in draft.untouched() if m.fingerprint != LISTED and not draft.holds(m) and m.healthy is healthy]
+def _remove_unlisted(builder: PlanBuilder, *, healthy: bool) -> None:
+    census = builder.census
+    unlisted = [
+        m for m in builder.untouched() if m.fingerprint != LISTED and not builder.holds(m) and m.healthy is healthy
+    ]
     if not health_known(census.observed):
         return
     for member in first_to_go(census, unlisted):
         if census.desired.hold_drain and member.node and member.health is Health.UNKNOWN:
-            draft.note(NoteKind.HELD, member.id, census.desired.hold_drain)  # after an election, all nodes are unknown
+            builder.note(
+                NoteKind.HELD, member.id, census.desired.hold_drain
+            )  # after an election, all nodes are unknown
         else:
-            draft.remove(member, Reason.SURPLUS, limit=census.desired.limits.parallel)
+            builder.remove(member, Reason.SURPLUS, limit=census.desired.limits.parallel)
 
 
-def note_down(draft: Draft) -> None:
+def note_down(builder: PlanBuilder) -> None:
     """Note the listed hosts that have failed. Only their owner can bring them back."""
-    for member in draft.untouched():
+    for member in builder.untouched():
         if member.health is Health.UNHEALTHY and member.fingerprint == LISTED:
-            draft.note(NoteKind.HOST_DOWN, member.id, member.detail)
+            builder.note(NoteKind.HOST_DOWN, member.id, member.detail)
 
 
-def name_changes(draft: Draft) -> None:
+def name_changes(builder: PlanBuilder) -> None:
     """Say of each action what it means for a host. Runs last."""
-    desired = draft.census.desired
-    observed = draft.census.observed
-    draft.actions[:] = [replace(action, host=_change_of(action, desired, observed)) for action in draft.actions]
+    desired = builder.census.desired
+    observed = builder.census.observed
+    builder.actions[:] = [replace(action, host=_change_of(action, desired, observed)) for action in builder.actions]
 
 
 def _change_of(action: Action, desired: Desired, observed: Observed) -> HostChange:

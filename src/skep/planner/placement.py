@@ -121,7 +121,7 @@ class SourcePicker:
         return (source in self._failing, is_backing_off, self._lasting[source], self._load[source], self._order[source])
 
     def add(self, source: str, from_settled: bool = False) -> None:
-        """Account for a drafted creation."""
+        """Account for a chosen creation."""
         self._load[source] += 1
         self._held[source] += 1
         if not from_settled:
@@ -134,7 +134,7 @@ class SourcePicker:
             self.silent.append(source)
 
     def leave(self, member: Member) -> None:
-        """Account for a drafted removal."""
+        """Account for a chosen removal."""
         self._load[member.source] -= 1
         if self._lasts(member):
             self._lasting[member.source] -= 1

@@ -1,6 +1,6 @@
 """Decides the next actions for one object: `plan(desired, observed, ledger, now_s)`.
 
-Each step adds actions to a draft, in execution order: clean up, remove surplus, restart, repair in place, remove
+Each step adds actions to a builder, in execution order: clean up, remove surplus, restart, repair in place, remove
 unhealthy and outdated members, then create missing and new ones. Removals come first so that a plan accounts for its
 own removals, and planning again while it runs adds nothing. For managers, `quorum` allows one safe change at a time.
 
@@ -17,8 +17,7 @@ from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
 from skep.model.views.views import EffectView
 from skep.planner import health, hosts, replicas, rollout
-from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order, is_fallback
-from skep.planner.draft import Draft
+from skep.planner.data_blocks import explain_block, holds_data, in_surplus_order, is_fallback
 from skep.planner.members import (
     ENDED,
     LASTING_MAX_S,
@@ -31,6 +30,7 @@ from skep.planner.members import (
     take_census,
 )
 from skep.planner.placement import STREAK_FULL
+from skep.planner.plan_builder import PlanBuilder
 
 CONVERGING_S = 1.0
 """Poll interval for an object that has not converged. Swarm has no task events."""
@@ -58,15 +58,15 @@ def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> 
         note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "the members could not be listed")
         return Plan(desired.key, desired.generation, (), (note,), CONVERGING_S)
     census = take_census(desired, observed, ledger)
-    draft = Draft(census, now_s)
+    builder = PlanBuilder(census, now_s)
     for step in _steps(desired):
-        step(draft)
+        step(builder)
     if desired.blocked:
-        draft.note_hold()
-    return Plan(desired.key, desired.generation, tuple(draft.actions), draft.notes, after_s(draft))
+        builder.note_block()
+    return Plan(desired.key, desired.generation, tuple(builder.actions), builder.notes, after_s(builder))
 
 
-Step = Callable[[Draft], None]
+Step = Callable[[PlanBuilder], None]
 
 
 def _steps(desired: Desired) -> Iterable[Step]:
@@ -82,60 +82,60 @@ def _steps(desired: Desired) -> Iterable[Step]:
     return _MACHINES_AND_SERVICES
 
 
-def _remove_all(draft: Draft) -> None:
-    desired = draft.census.desired
+def _remove_all(builder: PlanBuilder) -> None:
+    desired = builder.census.desired
     if desired.hold_removal:
-        draft.note(NoteKind.HELD, detail=desired.hold_removal)
+        builder.note(NoteKind.HELD, detail=desired.hold_removal)
         return
-    for member in (*draft.census.gone, *draft.census.dead, *draft.census.free):
-        draft.remove(member, Reason.REMOVED, limit=desired.limits.parallel)
+    for member in (*builder.census.gone, *builder.census.dead, *builder.census.free):
+        builder.remove(member, Reason.REMOVED, limit=desired.limits.parallel)
 
 
-def _stop_all(draft: Draft) -> None:
-    observed = draft.census.observed
+def _stop_all(builder: PlanBuilder) -> None:
+    observed = builder.census.observed
     if away := observed.silent | observed.lost | observed.unlisted:
-        draft.note_silent(away, "containers may still run there")
+        builder.note_silent(away, "containers may still run there")
     if observed.deployed_elsewhere:
         return
-    for member in draft.untouched():
-        if member.life is Life.RUNNING and not (member.foreign and draft.census.desired.numbered):
-            draft.try_act(Action(ActionKind.STOP, Reason.STOPPING, member.slot, member.id))
+    for member in builder.untouched():
+        if member.life is Life.RUNNING and not (member.foreign and builder.census.desired.numbered):
+            builder.try_act(Action(ActionKind.STOP, Reason.STOPPING, member.slot, member.id))
 
 
-def _clean_up(draft: Draft) -> None:
+def _clean_up(builder: PlanBuilder) -> None:
     """Remove the Swarm nodes of machines that no longer exist."""
-    for member in draft.census.gone:
-        draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
+    for member in builder.census.gone:
+        builder.remove(member, Reason.DEAD, limit=builder.census.desired.limits.parallel)
 
 
-def _update_in_place(draft: Draft) -> None:
+def _update_in_place(builder: PlanBuilder) -> None:
     """Adopt foreign members, update outdated services and repair drift. Note the members' failures."""
-    desired = draft.census.desired
-    for member in draft.untouched():
-        tried_again = bool(member.failed) and _is_retry(draft.census)
+    desired = builder.census.desired
+    for member in builder.untouched():
+        tried_again = bool(member.failed) and _is_retry(builder.census)
         outdated = desired.in_place and (not is_current(desired, member) or member.rolled_back or tried_again)
-        _note_failures(draft, member, outdated=outdated)
+        _note_failures(builder, member, outdated=outdated)
         if member.foreign:
-            _adopt(draft, member)
-        elif _refused_by_cluster(draft.census, member):
-            draft.note(NoteKind.REVISION_FAILED, detail=member.detail)
+            _adopt(builder, member)
+        elif _refused_by_cluster(builder.census, member):
+            builder.note(NoteKind.REVISION_FAILED, detail=member.detail)
         elif desired.hold and (outdated or (desired.in_place and desired.withheld and not desired.paused)):
-            draft.note_hold()
+            builder.note_block()
         elif outdated:
-            draft.try_act(Action(ActionKind.UPDATE, Reason.OUTDATED, member.slot, member.id, member.drift))
+            builder.try_act(Action(ActionKind.UPDATE, Reason.OUTDATED, member.slot, member.id, member.drift))
         elif member.drift and member.life is Life.RUNNING and (member.running or not member.server_exit):
-            draft.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
+            builder.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
 
 
-def _note_failures(draft: Draft, member: Member, *, outdated: bool) -> None:
+def _note_failures(builder: PlanBuilder, member: Member, *, outdated: bool) -> None:
     """Note the failures of a service's tasks. Final ones are left out if it is `outdated`, and so gets new tasks."""
     if member.failed and not outdated:
-        kind = NoteKind.JOB_FAILED if draft.census.desired.once else NoteKind.RETRIES_EXHAUSTED
-        draft.note(kind, detail=member.detail)
+        kind = NoteKind.JOB_FAILED if builder.census.desired.once else NoteKind.RETRIES_EXHAUSTED
+        builder.note(kind, detail=member.detail)
     elif member.server_exit and not outdated:
-        draft.note(NoteKind.SERVER_EXITED, detail=member.server_exit)
+        builder.note(NoteKind.SERVER_EXITED, detail=member.server_exit)
     elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
-        draft.note(member.trouble, detail=member.detail, cause=member.cause)
+        builder.note(member.trouble, detail=member.detail, cause=member.cause)
 
 
 def _is_retry(census: Census) -> bool:
@@ -146,15 +146,15 @@ def _is_retry(census: Census) -> bool:
     return census.desired.generation > 1 and census.ledger.applied != census.desired.fingerprint
 
 
-def _adopt_others(draft: Draft) -> None:
+def _adopt_others(builder: PlanBuilder) -> None:
     """Adopt the members that skep did not create."""
-    for member in draft.untouched():
+    for member in builder.untouched():
         if member.foreign:
-            _adopt(draft, member)
+            _adopt(builder, member)
 
 
-def _adopt(draft: Draft, member: Member) -> None:
-    draft.try_act(Action(ActionKind.ADOPT, Reason.DRIFTED, member.slot, member.id, member.drift))
+def _adopt(builder: PlanBuilder, member: Member) -> None:
+    builder.try_act(Action(ActionKind.ADOPT, Reason.DRIFTED, member.slot, member.id, member.drift))
 
 
 def _refused_by_cluster(census: Census, member: Member) -> bool:
@@ -162,28 +162,28 @@ def _refused_by_cluster(census: Census, member: Member) -> bool:
     return census.desired.in_place and member.rolled_back and census.ledger.applied == census.desired.fingerprint
 
 
-def _remove_surplus(draft: Draft) -> None:
+def _remove_surplus(builder: PlanBuilder) -> None:
     """Remove the members that the desired size or slots have no place for."""
-    census = draft.census
+    census = builder.census
     desired = census.desired
-    extra = _extra_cattle(census, draft.awaited) if desired.slots is None else _extra_pets(census)
+    extra = _extra_cattle(census, builder.awaited) if desired.slots is None else _extra_pets(census)
     if health_known(census.observed):
-        extra = [m for m in extra if not draft.holds(m)]
-    draft.unwanted.update(m.id for m in extra if not holds_data(desired, m))
-    free = {m.id for m in draft.untouched()}
+        extra = [m for m in extra if not builder.holds(m)]
+    builder.unwanted.update(m.id for m in extra if not holds_data(desired, m))
+    free = {m.id for m in builder.untouched()}
     for member in extra:
-        if member.id not in free or not _may_go(draft, member):
+        if member.id not in free or not _may_go(builder, member):
             continue
         superseded = member.life is Life.PENDING and not is_current(desired, member)
         reason = Reason.SUPERSEDED if superseded else Reason.SURPLUS
-        draft.remove(member, reason, limit=rollout.removals_max(desired))
+        builder.remove(member, reason, limit=rollout.removals_max(desired))
 
 
-def _may_go(draft: Draft, member: Member) -> bool:
+def _may_go(builder: PlanBuilder, member: Member) -> bool:
     """Whether a surplus member may be removed. If it is, or may be, healthy, enough others must stay available."""
-    if member.life is Life.RUNNING and not health_known(draft.census.observed):
+    if member.life is Life.RUNNING and not health_known(builder.census.observed):
         return False
-    return rollout.may_leave(draft, member)
+    return rollout.may_leave(builder, member)
 
 
 def _extra_pets(census: Census) -> list[Member]:
@@ -213,19 +213,19 @@ def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
     return extra
 
 
-def _fill_missing(draft: Draft) -> None:
+def _fill_missing(builder: PlanBuilder) -> None:
     """Create the missing machines or the missing service."""
-    desired = draft.census.desired
-    room = max(0, desired.size - draft.total)
+    desired = builder.census.desired
+    room = max(0, desired.size - builder.total)
     empty: Sequence[str | None] = [None] * room
     if desired.slots is not None:
-        taken = taken_slots(draft.census)
+        taken = taken_slots(builder.census)
         empty = [slot for slot in desired.slots if slot not in taken][:room]
     if empty and desired.hold:
-        draft.note_hold()
+        builder.note_block()
         return
     for slot in empty:
-        draft.create(slot, Reason.MISSING)
+        builder.create(slot, Reason.MISSING)
 
 
 def taken_slots(census: Census) -> set[str | None]:
@@ -236,26 +236,26 @@ def taken_slots(census: Census) -> set[str | None]:
     return {m.slot for m in holders} | {e.slot for e in (*census.creating, *updating)}
 
 
-def _fill_numbers(draft: Draft) -> None:
+def _fill_numbers(builder: PlanBuilder) -> None:
     """Create the missing containers, except those that come from the settled template."""
-    replicas.fill(draft, draft.census.desired.size - draft.total - draft.settled_waiting, Reason.MISSING)
+    replicas.fill(builder, builder.census.desired.size - builder.total - builder.settled_waiting, Reason.MISSING)
 
 
-def _note_data(draft: Draft) -> None:
+def _note_data(builder: PlanBuilder) -> None:
     """Note the machines that earlier steps have kept for their pinned data."""
-    census = draft.census
-    if held := [census.by_id[id] for id in sorted(draft.held)]:
-        draft.note(
+    census = builder.census
+    if held := [census.by_id[id] for id in sorted(builder.held)]:
+        builder.note(
             NoteKind.HELD if all(map(is_fallback, held)) else NoteKind.HOLDS_DATA,
-            detail=explain_hold(held, "host" if census.desired.hosts else MACHINE, _way_to_room(draft)),
+            detail=explain_block(held, "host" if census.desired.hosts else MACHINE, _way_to_room(builder)),
         )
 
 
-def _way_to_room(draft: Draft) -> str:
+def _way_to_room(builder: PlanBuilder) -> str:
     """How a volume gets a node to move to, if none fits now."""
-    census = draft.census
+    census = builder.census
     desired = census.desired
-    is_rolling = census.creating or census.leaving or any(m.id not in draft.held for m in census.outdated)
+    is_rolling = census.creating or census.leaving or any(m.id not in builder.held for m in census.outdated)
     if desired.hosts:
         return "add a host"
     if is_rolling or any(not m.healthy for m in census.current):
@@ -320,20 +320,20 @@ _REMOVED_NUMBERED: Sequence[Step] = (replicas.note_blocked_deletion, _remove_all
 # --- When to reconcile again
 
 
-def after_s(draft: Draft) -> float | None:
+def after_s(builder: PlanBuilder) -> float | None:
     """Seconds until the next reconcile; None if only an event can change the plan."""
-    waits = [w for w in (draft.wake_s, _poll_s(draft)) if w is not None]
+    waits = [w for w in (builder.wake_s, _poll_s(builder)) if w is not None]
     return max(0.01, min(waits)) if waits else None
 
 
-def _poll_s(draft: Draft) -> float | None:
-    if draft.census.desired.numbered:
-        return _poll_numbered_s(draft)
-    if job := _awaited_job(draft.census):
+def _poll_s(builder: PlanBuilder) -> float | None:
+    if builder.census.desired.numbered:
+        return _poll_numbered_s(builder)
+    if job := _awaited_job(builder.census):
         return AWAITED_S if max(job.well_s, job.sick_s) < SHORT_JOB_S else CONVERGING_S
-    if _is_at_rest(draft):
+    if _is_at_rest(builder):
         return None
-    return AWAITED_S if _has_awaited_start(draft.census) else CONVERGING_S
+    return AWAITED_S if _has_awaited_start(builder.census) else CONVERGING_S
 
 
 def _has_awaited_start(census: Census) -> bool:
@@ -351,38 +351,38 @@ def _awaited_job(census: Census) -> Member | None:
     return next((member for member in census.staying if member.completed + member.failed < member.wanted), None)
 
 
-def _is_at_rest(draft: Draft) -> bool:
+def _is_at_rest(builder: PlanBuilder) -> bool:
     """Whether polling would change nothing: the object has converged, or waits for a user or a timer."""
-    census = draft.census
-    is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
+    census = builder.census
+    is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in builder.notes)
     size = 0 if census.desired.removed or is_refused else census.desired.size
-    is_on_trial = any(is_fallback(census.by_id[id]) for id in draft.held)
-    lasting = all(note.kind in _LASTING or (is_on_trial and note.kind is NoteKind.HELD) for note in draft.notes)
-    quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
+    is_on_trial = any(is_fallback(census.by_id[id]) for id in builder.held)
+    lasting = all(note.kind in _LASTING or (is_on_trial and note.kind is NoteKind.HELD) for note in builder.notes)
+    quiet = not census.ledger.entries and not builder.actions and lasting and census.observed.complete
     if census.desired.stopped:
         return quiet and (has_stopped(census.observed) or bool(census.observed.deployed_elsewhere))
-    if draft.held:
-        others_are_well = all(m.healthy or m.id in draft.held for m in census.staying)
-        return quiet and others_are_well and draft.total >= size
+    if builder.held:
+        others_are_well = all(m.healthy or m.id in builder.held for m in census.staying)
+        return quiet and others_are_well and builder.total >= size
     return quiet and census.available == len(census.staying) == size
 
 
-def _poll_numbered_s(draft: Draft) -> float | None:
+def _poll_numbered_s(builder: PlanBuilder) -> float | None:
     """The poll interval for containers on plain Engines; None if they need no polling.
 
     Only unreachable sources, stale lists and retries are polled. Events and finished actions cover the rest.
     """
-    ledger = draft.census.ledger
-    if draft.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
+    ledger = builder.census.ledger
+    if builder.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
         return CONVERGING_S
     if not ledger.entries:
-        return UNLISTED_S if _is_unsure(draft) else None
-    return min((f.retry_s - draft.now_s for f in ledger.failures if f.retry_s > draft.now_s), default=None)
+        return UNLISTED_S if _is_unsure(builder) else None
+    return min((f.retry_s - builder.now_s for f in ledger.failures if f.retry_s > builder.now_s), default=None)
 
 
-def _is_unsure(draft: Draft) -> bool:
+def _is_unsure(builder: PlanBuilder) -> bool:
     """Whether the member list may be incomplete or stale."""
-    return bool(draft.census.observed.unlisted) or any(m.life is Life.UNKNOWN for m in draft.census.staying)
+    return bool(builder.census.observed.unlisted) or any(m.life is Life.UNKNOWN for m in builder.census.staying)
 
 
 # --- Total effect of a change

@@ -40,12 +40,12 @@ def may_remove_reachable(reachable: int, members: int, target: int, *, overridde
     return reachable - 1 >= majority(rest) + spare
 
 
-def refusal(census: Census, drafted: Sequence[Action], action: Action) -> Note | None:
-    """The reason why this action on managers may not join the `drafted` ones; None if it may."""
+def refusal(census: Census, chosen: Sequence[Action], action: Action) -> Note | None:
+    """The reason why this action on managers may not join the `chosen` ones; None if it may."""
     desired = census.desired
     if not desired.formed or desired.removed or action.kind not in CHANGES:
         return None
-    if why := _other_change(census, drafted):
+    if why := _other_change(census, chosen):
         note = _waiting(why)
     elif action.kind is ActionKind.CREATE:
         note = _waiting(_creation_refusal(census))
@@ -58,8 +58,8 @@ def _waiting(why: str) -> Note | None:
     return Note(NoteKind.WAITING_FOR_QUORUM, detail=why) if why else None
 
 
-def _other_change(census: Census, drafted: Sequence[Action]) -> str:
-    if any(e.kind in CHANGES for e in census.ledger.entries) or any(a.kind in CHANGES for a in drafted):
+def _other_change(census: Census, chosen: Sequence[Action]) -> str:
+    if any(e.kind in CHANGES for e in census.ledger.entries) or any(a.kind in CHANGES for a in chosen):
         return "another manager change is under way"  # N2
     return ""
 

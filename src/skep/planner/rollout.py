@@ -8,8 +8,7 @@ import math
 from skep.model.plan import REMOVALS, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Member, Observed, Role, RolloutProgress
 from skep.planner import replicas
-from skep.planner.data_holds import holds_data
-from skep.planner.draft import Draft
+from skep.planner.data_blocks import holds_data
 from skep.planner.members import (
     Census,
     first_to_go,
@@ -20,6 +19,7 @@ from skep.planner.members import (
     proven_s,
     take_census,
 )
+from skep.planner.plan_builder import PlanBuilder
 from skep.planner.probation import is_rolling_out, probation_s
 
 
@@ -28,22 +28,22 @@ def removals_max(desired: Desired) -> int:
     return desired.limits.parallel if desired.numbered else max(1, desired.max_unavailable)
 
 
-def remove_old(draft: Draft) -> None:
+def remove_old(builder: PlanBuilder) -> None:
     """Remove outdated members: unavailable ones first, then as many healthy ones as can be spared (W43).
 
     Missing members count against `max_unavailable`.
     """
-    desired = draft.census.desired
-    if not _may_roll(draft):
+    desired = builder.census.desired
+    if not _may_roll(builder):
         return
-    spared = draft.awaited | {m.id for m in draft.census.outdated if draft.holds(m)}
-    old = [m for m in draft.untouched() if not is_current(desired, m) and m.id not in spared]
-    for member in first_to_go(draft.census, old, draft.awaited):
-        if not (member.healthy and replicas.must_create_first(draft)) and may_leave(draft, member):
-            draft.remove(member, Reason.OUTDATED, limit=removals_max(desired))
+    spared = builder.awaited | {m.id for m in builder.census.outdated if builder.holds(m)}
+    old = [m for m in builder.untouched() if not is_current(desired, m) and m.id not in spared]
+    for member in first_to_go(builder.census, old, builder.awaited):
+        if not (member.healthy and replicas.must_create_first(builder)) and may_leave(builder, member):
+            builder.remove(member, Reason.OUTDATED, limit=removals_max(desired))
 
 
-def may_leave(draft: Draft, member: Member) -> bool:
+def may_leave(builder: PlanBuilder, member: Member) -> bool:
     """Whether enough members stay available without this one.
 
     Unproven containers, new or superseded, cannot take the place of an outdated one. Just after a restart of skep all
@@ -51,43 +51,43 @@ def may_leave(draft: Draft, member: Member) -> bool:
     """
     if not member.healthy:
         return True
-    unproven = draft.unproven
-    least_s = proven_s(draft.census.desired)
-    is_old = draft.census.desired.numbered and not is_current(draft.census.desired, member)
+    unproven = builder.unproven
+    least_s = proven_s(builder.census.desired)
+    is_old = builder.census.desired.numbered and not is_current(builder.census.desired, member)
     owed = len(unproven.current) + (0 if member.id in unproven.outdated else len(unproven.outdated))
-    if not is_old or spare(draft) > owed:
-        return spare(draft) > 0
+    if not is_old or spare(builder) > owed:
+        return spare(builder) > 0
     if unproven.longest_s is not None:
-        draft.wake_in(least_s - unproven.longest_s)
+        builder.wake_in(least_s - unproven.longest_s)
     return False
 
 
-def await_ready(draft: Draft) -> None:
+def await_ready(builder: PlanBuilder) -> None:
     """Schedule a reconcile for the moment when the next member becomes available (W44)."""
-    least_s = draft.census.desired.limits.min_ready_s or 0.0
-    staying = draft.census.staying
+    least_s = builder.census.desired.limits.min_ready_s or 0.0
+    staying = builder.census.staying
     waits = [least_s - m.well_s for m in staying if m.healthy and m.well_s < least_s]
     if waits:
-        draft.wake_in(min(waits))
+        builder.wake_in(min(waits))
 
 
-def await_probation(draft: Draft) -> None:
+def await_probation(builder: PlanBuilder) -> None:
     """Schedule a reconcile for the moment when a rollout with crashes can complete."""
-    if is_rolling_out(draft.census) and (left_s := probation_s(draft.census)):
-        draft.wake_in(left_s)
+    if is_rolling_out(builder.census) and (left_s := probation_s(builder.census)):
+        builder.wake_in(left_s)
 
 
-def note_overdue(draft: Draft) -> None:
+def note_overdue(builder: PlanBuilder) -> None:
     """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
-    census = draft.census
+    census = builder.census
     progress = census.ledger.progress
     if progress is None or census.late_at_s == math.inf:
         return
-    left_s = census.late_in_s(draft.now_s)
+    left_s = census.late_in_s(builder.now_s)
     if left_s > 0:
-        draft.wake_in(left_s)
+        builder.wake_in(left_s)
         return
-    draft.note(NoteKind.PROGRESS_DEADLINE_EXCEEDED, detail=explain_stall(census, progress))
+    builder.note(NoteKind.PROGRESS_DEADLINE_EXCEEDED, detail=explain_stall(census, progress))
 
 
 def explain_stall(census: Census, progress: RolloutProgress) -> str:
@@ -99,65 +99,65 @@ def explain_stall(census: Census, progress: RolloutProgress) -> str:
     return "; ".join([f"no progress for {limit_s:g} s ({counts})", *why[:1]])
 
 
-def create_new(draft: Draft) -> None:
+def create_new(builder: PlanBuilder) -> None:
     """Create as many new members as the surge allows. Pets have no surge: their slots are filled as they empty.
 
     An outdated machine with pinned data keeps its place, and gets no successor.
     """
-    census = draft.census
+    census = builder.census
     desired = census.desired
-    if desired.slots is not None or not _may_roll(draft):
+    if desired.slots is not None or not _may_roll(builder):
         return
-    going = {a.member for a in draft.actions if a.kind in REMOVALS} | draft.set_aside
+    going = {a.member for a in builder.actions if a.kind in REMOVALS} | builder.set_aside
     kept = (m for m in census.outdated if holds_data(desired, m))
     staying = sum(m.id not in going for m in (*census.current, *kept))
-    drafted = draft.creations - draft.settled_creations
-    new = staying + drafted + sum(is_current(desired, e) for e in census.creating)
-    room = desired.size + desired.max_surge - draft.total - draft.settled_waiting
+    chosen = builder.creations - builder.settled_creations
+    new = staying + chosen + sum(is_current(desired, e) for e in census.creating)
+    room = desired.size + desired.max_surge - builder.total - builder.settled_waiting
     if desired.numbered:
-        waiting = len(draft.openings) - len(draft.settled_openings) - drafted
-        replicas.fill(draft, min(room, desired.size - new) - waiting, Reason.OUTDATED)
+        waiting = len(builder.openings) - len(builder.settled_openings) - chosen
+        replicas.fill(builder, min(room, desired.size - new) - waiting, Reason.OUTDATED)
         return
     for _ in range(min(room, desired.size - new)):
-        draft.create(None, Reason.OUTDATED)
+        builder.create(None, Reason.OUTDATED)
 
 
-def _may_roll(draft: Draft) -> bool:
+def _may_roll(builder: PlanBuilder) -> bool:
     """Whether a rollout is needed and allowed. If it is blocked, note the reason."""
-    census = draft.census
+    census = builder.census
     desired = census.desired
     if not census.outdated or desired.in_place or desired.paused:
         return False
     if is_refused(desired):
-        draft.note(NoteKind.ROLL_REFUSED, detail="the only manager can't be replaced without losing the Swarm")
-    elif not _is_known(draft):
-        draft.note(NoteKind.SOURCE_SILENT, detail="the rollout cannot continue while health is unknown")
+        builder.note(NoteKind.ROLL_REFUSED, detail="the only manager can't be replaced without losing the Swarm")
+    elif not _is_known(builder):
+        builder.note(NoteKind.SOURCE_SILENT, detail="the rollout cannot continue while health is unknown")
     elif desired.hold:
-        draft.note_hold()
+        builder.note_block()
     else:
         return True
     return False
 
 
-def note_paused(draft: Draft) -> None:
+def note_paused(builder: PlanBuilder) -> None:
     """Note a pause that delays a rollout. A paused service can be outdated only in its count (W49).
 
     An automatic pause is always noted, because the failed rollout is not over (W47).
     """
-    census = draft.census
+    census = builder.census
     desired = census.desired
     waits = desired.withheld or (census.outdated and not desired.in_place)
     if desired.paused and (waits or desired.given_up):
-        draft.note(NoteKind.PAUSED, detail=desired.paused)
+        builder.note(NoteKind.PAUSED, detail=desired.paused)
 
 
-def _is_known(draft: Draft) -> bool:
+def _is_known(builder: PlanBuilder) -> bool:
     """Whether enough is known about the members for the rollout to continue.
 
     Containers on an unreachable source count as unavailable, so the rollout can continue elsewhere.
     """
-    observed = draft.census.observed
-    return health_known(observed) if draft.census.desired.numbered else observed.complete
+    observed = builder.census.observed
+    return health_known(observed) if builder.census.desired.numbered else observed.complete
 
 
 def is_refused(desired: Desired) -> bool:
@@ -165,10 +165,10 @@ def is_refused(desired: Desired) -> bool:
     return desired.role is Role.MANAGER and desired.formed and desired.size == 1
 
 
-def spare(draft: Draft) -> int:
+def spare(builder: PlanBuilder) -> int:
     """The number of healthy members that may still be removed."""
-    desired = draft.census.desired
-    return draft.available - (desired.size - allowed_unavailable(desired))
+    desired = builder.census.desired
+    return builder.available - (desired.size - allowed_unavailable(desired))
 
 
 def allowed_unavailable(desired: Desired) -> int:

@@ -28,8 +28,8 @@ from skep.api.peers.listener import PeerServer
 from skep.api.revocations import RevocationGuard, Revocations
 from skep.certificates.folder import check_for_clients, check_for_servers
 from skep.controller.clusters.static import StaticClusters, kind_of
-from skep.controller.repository.specs import SpecCatalog
 from skep.controller.stacks.cluster import remove_all_objects
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.workloads.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
@@ -56,7 +56,7 @@ from skep.server.assembly import (
     file_instances,
 )
 from skep.server.shared_server import SharedServer
-from skep.server.store_commands import hold_for_teardown
+from skep.server.store_commands import lease_for_teardown
 from skep.server.stores import close_local_store, lock_state_dir, open_sqlite
 from skep.service_updates import send_removal
 from skep.settings import Settings
@@ -293,7 +293,7 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
             store = open_sqlite(settings, stack)
             fence = no_fence
         else:
-            store, fence = await hold_for_teardown(settings, stack)
+            store, fence = await lease_for_teardown(settings, stack)
         await require_open(store)
         engines = engines_of(settings, fence)
         stack.push_async_callback(engines.close)

@@ -14,7 +14,7 @@ from skep.api.revocations import Revocations
 from skep.controller.control_plane import ControlPlane
 from skep.controller.leadership.election import POLL_S, Election
 from skep.controller.leadership.term import Term, TermStore
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.leadership import Candidate, Host, LeaderView, LeaseLosses
 from skep.notify.senders import UrlSenders

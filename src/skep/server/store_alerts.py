@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Never
 
-from skep.controller.repository.site_pause import is_paused
+from skep.controller.state.site_pause import is_paused
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind
 from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView, LeaseLosses

@@ -254,7 +254,7 @@ async def _restore_shared(settings: Settings, source: Path, force: bool) -> back
 # --- skep down
 
 
-async def hold_for_teardown(settings: Settings, stack: AsyncExitStack) -> tuple[Store, Fence]:
+async def lease_for_teardown(settings: Settings, stack: AsyncExitStack) -> tuple[Store, Fence]:
     """Take the lease of a shared store. Raises RefusedError if it is in use, or lives on machines that would go."""
     lock_state_dir(settings, stack)
     store = open_shared(settings, stack)

@@ -17,7 +17,7 @@ STORE = "skep.db"
 KEPT_FILES = (KEY_FILE, "skep.toml", "certs/**/*", "notify/*", "m/*.tags.json")
 """Files that cannot be recreated: keys, settings, certificates, receivers' secrets, and tags added to machines."""
 RESTORED_DOCUMENT = "restored"
-"""Tells the next controller that the recorded pending actions are stale (controller/repository/specs.py)."""
+"""Tells the next controller that the recorded pending actions are stale (controller/state/specs.py)."""
 
 _IGNORED_FILES = frozenset({HOST_FILE, "lock", "skep.toml"})
 """A state directory with only these files counts as empty."""

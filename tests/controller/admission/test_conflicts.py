@@ -5,7 +5,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from skep.controller.repository.specs import Author
+from skep.controller.state.specs import Author
 from skep.model.errors import RefusedError
 from skep.model.json import RawJson
 from skep.model.spec import Key

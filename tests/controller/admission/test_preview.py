@@ -11,10 +11,10 @@ from skep.controller.loop.backend import Resolved
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import Actions, Reconciler
 from skep.controller.loop.wakeups import Wakeups
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.revisions import is_automatic
-from skep.controller.repository.specs import Author, SpecCatalog, next_document
+from skep.controller.state.events import EventLog
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.revisions import is_automatic
+from skep.controller.state.specs import Author, SpecCatalog, next_document
 from skep.model.spec import FileRef, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views.views import PlanView

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.repository.revisions import apply_pause, as_begun, as_settled, paused_by
-from skep.controller.repository.specs import Author
+from skep.controller.state.revisions import apply_pause, as_begun, as_settled, paused_by
+from skep.controller.state.specs import Author
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Record

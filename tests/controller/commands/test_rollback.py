@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.controller.repository.revisions import sized_like, with_complete
-from skep.controller.repository.specs import Author
+from skep.controller.state.revisions import sized_like, with_complete
+from skep.controller.state.specs import Author
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record

@@ -9,9 +9,9 @@ import pytest
 
 from skep.controller.loop.backend import Resolved
 from skep.controller.loop.reconciler import Actions, Reconciler, ReconcileResult
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.specs import Author, SpecCatalog
+from skep.controller.state.events import EventLog
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.specs import Author, SpecCatalog
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.controller.workloads.containers.actuator import ContainerActuator

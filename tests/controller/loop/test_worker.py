@@ -11,7 +11,7 @@ import pytest
 
 from skep.controller.loop.reconciler import ReconcileResult
 from skep.controller.loop.worker import PAUSE_MAX_S, PAUSE_MIN_S, RetryLimiter, WorkerPool
-from skep.controller.repository.specs import Author, SpecCatalog
+from skep.controller.state.specs import Author, SpecCatalog
 from skep.controller.status.views import ViewCache
 from skep.model.errors import BugError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind

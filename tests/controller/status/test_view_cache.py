@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import replace
 
-from skep.controller.repository.specs import Author, SpecCatalog
+from skep.controller.state.specs import Author, SpecCatalog
 from skep.controller.status.views import MADE_AT_ONCE, ViewCache
 from skep.model.spec import Key, Kind
 from skep.model.views.views import KeyView

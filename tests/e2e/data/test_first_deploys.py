@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.sets.loading import user_of_a_swarm
+from tests.e2e.stack_backups.loading import user_of_a_swarm
 from tests.e2e.stacks.test_stacks import service
 from tests.e2e.waiting import eventually
 

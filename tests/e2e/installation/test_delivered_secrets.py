@@ -13,7 +13,7 @@ from skep.cli.connection.client import Client
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
 from skep.installation.server_settings import read_settings
 from skep.model.restic.restic import HELPER_IMAGE
-from skep.planner.backups.job_keys import USER
+from skep.planner.volume_backups.job_keys import USER
 from tests.e2e.data.test_backup_guide import FOUND
 from tests.e2e.proxied import ProxiedSkep
 from tests.e2e.releases.test_logins import SERVER, registry_with

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.restic.restic import HELPER_IMAGE
 from tests.e2e.laptop import Laptop
-from tests.e2e.sets.test_databases import SERVER
+from tests.e2e.stack_backups.test_databases import SERVER
 from tests.engines import postgres, restic
 from tests.engines.host_systems import WITH_SYSTEMD
 from tests.engines.ssh_hosts import SshHost

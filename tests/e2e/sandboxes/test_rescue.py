@@ -11,10 +11,10 @@ import pytest
 from tests.e2e.guides import LOAD, commands
 from tests.e2e.laptop import Laptop
 from tests.e2e.sandboxes.outside import inventory, reaches, sql, surroundings
-from tests.e2e.sets.test_databases import set_id
 from tests.e2e.site.django_project import STACK, django_project
 from tests.e2e.site.installation import DOMAIN
 from tests.e2e.site.test_newest_data import visiting
+from tests.e2e.stack_backups.test_databases import set_id
 from tests.e2e.waiting import eventually, phase
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]

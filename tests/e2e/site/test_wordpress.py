@@ -15,9 +15,9 @@ from ruamel.yaml import YAML
 
 from tests.e2e.guides import LOAD, commands
 from tests.e2e.laptop import Laptop
-from tests.e2e.sets.test_databases import set_id
 from tests.e2e.site.installation import DOMAIN, FILES
 from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, Internet, internet
+from tests.e2e.stack_backups.test_databases import set_id
 from tests.e2e.waiting import eventually
 from tests.engines import mysql, wordpress
 

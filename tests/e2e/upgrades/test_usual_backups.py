@@ -10,7 +10,7 @@ import pytest
 
 from skep import __version__
 from skep.model.backup_policy import usual_schedule
-from skep.planner.backups.restic_tags import SEAL_TAG
+from skep.planner.volume_backups.restic_tags import SEAL_TAG
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.installation import Site, installed_site
 from tests.e2e.upgrades.release import install_release

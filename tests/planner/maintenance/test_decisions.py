@@ -25,7 +25,7 @@ from skep.model.maintenance import (
 from skep.model.runs.runs import RUN_LABEL
 from skep.model.swarm.service_drain import OWN_LABELS
 from skep.planner.explain.drain_effects import drain_effects
-from skep.planner.maintenance import checks, holds, plans, published_ports, spreading, steps
+from skep.planner.maintenance import blocks, checks, plans, published_ports, spreading, steps
 from skep.planner.maintenance.steps import RoundFacts, Wait, WaitTimer
 from skep.planner.volumes.sites import SwarmData
 
@@ -310,7 +310,7 @@ def test_the_node_of_a_database_waits_for_its_clients_runs_elsewhere() -> None:
     ],
 )
 def test_backups_wait_while_a_node_is_about_to_return(round: StoredRound, waits: bool) -> None:
-    assert bool(holds.hold_of_backup(round, 3600)) == waits
+    assert bool(blocks.block_of_backup(round, 3600)) == waits
 
 
 @pytest.mark.parametrize(
@@ -318,4 +318,4 @@ def test_backups_wait_while_a_node_is_about_to_return(round: StoredRound, waits:
     [(-1, 5, False), (1, 5, True), (1, 3601, False), (900, 905, True), (901, 905, False)],
 )
 def test_a_round_excuses_only_its_own_delays_for_an_hour(late_s: float, now_s: float, is_excused: bool) -> None:
-    assert holds.excuses(Maintenance("prod", steps.ended(stored(), 600)), late_s, now_s) == is_excused
+    assert blocks.excuses(Maintenance("prod", steps.ended(stored(), 600)), late_s, now_s) == is_excused

@@ -4,17 +4,17 @@ from typing import Any
 
 import pytest
 
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.backup_policy import StackPolicy
 from skep.model.errors import RefusedError
 from skep.model.json import list_at, object_at, value_at
 from skep.model.restic.backup_sets import BackupSet, Part
 from skep.model.sandboxes import SANDBOX_LABEL, Sandbox
 from skep.model.spec import StackSpec
-from skep.planner.backups.members import CoveredStack, members_of, services_of
 from skep.planner.sandboxes.guards import named_volumes
 from skep.planner.sandboxes.rescues import Rescue
 from skep.planner.stacks.objects import references
+from skep.planner.volume_backups.members import CoveredStack, members_of, services_of
 from skep.specs.canonical import to_json
 from skep.store.documents import spec_of
 from tests.specs.compose.reading import read

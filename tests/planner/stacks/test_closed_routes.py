@@ -6,10 +6,10 @@ import pytest
 
 from skep.model.domains.passwords import password_digest
 from skep.model.stack import ServiceOptions
-from skep.planner.holds.routers import QUIET, hold_spec
+from skep.planner.held_requests.routers import QUIET, hold_spec
 from skep.planner.stacks.closed_routes import closed_notes, closed_routes, closed_spec
 from skep.planner.stacks.routes import priority_of, reachable
-from tests.planner.holds.specs import SHOP, proxy, service
+from tests.planner.held_requests.specs import SHOP, proxy, service
 
 PROXY = proxy() | {"TaskTemplate": {"Networks": [{"Target": "proxy"}]}}
 ADMIN = ServiceOptions(domains=("shop.test/admin",), port=80, middlewares=("office",))

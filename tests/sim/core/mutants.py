@@ -15,7 +15,7 @@ import skep.planner
 from tests.sim.planner_world import Planner
 
 ORDER = (
-    *("members", "quorum", "placement", "restarts", "probation", "data_holds", "draft"),
+    *("members", "quorum", "placement", "restarts", "probation", "data_blocks", "plan_builder"),
     *("pulls", "replicas", "rollout", "health", "hosts", "planner"),
 )
 """Load order: each module imports only earlier ones."""
@@ -86,7 +86,7 @@ OF_GROUPS = (
     # counting
     Mutant(
         "creations in flight are not counted",
-        "draft",
+        "plan_builder",
         "len(census.staying) + len(census.creating)",
         "len(census.staying)",
     ),
@@ -144,32 +144,32 @@ OF_GROUPS = (
     Mutant(
         "surplus of unknown health is removed",
         "planner",
-        "if member.life is Life.RUNNING and not health_known(draft.census.observed):",
+        "if member.life is Life.RUNNING and not health_known(builder.census.observed):",
         "if False:",
     ),
     Mutant(
         "surplus is removed below the floor",
         "planner",
-        "return rollout.may_leave(draft, member)",
+        "return rollout.may_leave(builder, member)",
         "return True",
     ),
     # rolls
     Mutant(
         "the surge has no limit",
         "rollout",
-        "room = desired.size + desired.max_surge - draft.total",
+        "room = desired.size + desired.max_surge - builder.total",
         "room = desired.size",
     ),
     Mutant(
         "the surge is not used",
         "rollout",
-        "room = desired.size + desired.max_surge - draft.total",
-        "room = desired.size - draft.total",
+        "room = desired.size + desired.max_surge - builder.total",
+        "room = desired.size - builder.total",
     ),
     Mutant(
         "a roll takes the healthy without sparing",
         "rollout",
-        "may_leave(draft, member):",
+        "may_leave(builder, member):",
         "True:",
     ),
     Mutant("a roll removes all at once", "rollout", "limit=removals_max(desired)", "limit=100"),
@@ -179,7 +179,7 @@ OF_GROUPS = (
         "return bool(member.replace_sha) and member.replace_sha == desired.replace_sha",
         "return False",
     ),
-    Mutant("a roll goes on while healths are unknown", "rollout", "elif not _is_known(draft):", "elif False:"),
+    Mutant("a roll goes on while healths are unknown", "rollout", "elif not _is_known(builder):", "elif False:"),
     Mutant("the surge outlives the roll", "planner", "min(surge, outdated)", "surge"),
     Mutant(
         "the only manager is rolled",
@@ -205,38 +205,38 @@ OF_GROUPS = (
         "return not _votes(census.desired) and failure",
         "return failure",
     ),
-    Mutant("surplus is started first", "health", "return member.id in draft.unwanted and", "return False and"),
+    Mutant("surplus is started first", "health", "return member.id in builder.unwanted and", "return False and"),
     Mutant("the sick are never replaced", "planner", "    health.replace_unhealthy,\n", ""),
     Mutant("the sick are replaced at once", "health", "member.sick_s >= _health_timeout_s(desired, member)", "True"),
     Mutant(
         "all sick are replaced together",
         "health",
-        "draft.remove(member, Reason.UNHEALTHY, limit=1)",
-        "draft.remove(member, Reason.UNHEALTHY, limit=99)",
+        "builder.remove(member, Reason.UNHEALTHY, limit=1)",
+        "builder.remove(member, Reason.UNHEALTHY, limit=99)",
     ),
     Mutant("there is no brake", "health", "return max(1, desired.size // 3)", "return 99"),
     # back-off, holds, what is under way
-    Mutant("back-off is ignored", "draft", "failure is None or failure.retry_s <= self.now_s", "True"),
+    Mutant("back-off is ignored", "plan_builder", "failure is None or failure.retry_s <= self.now_s", "True"),
     Mutant(
         "after a refusal all are tried again",
-        "draft",
+        "plan_builder",
         "            limit = 1 - self.census.creations\n",
         "            pass\n",
     ),
     Mutant(
         "creations have no limit",
-        "draft",
+        "plan_builder",
         "if failure or self.creations >= limit or self._is_full():",
         "if failure or self._is_full():",
     ),
     Mutant(
         "what is on its way out takes no room of the surge",
-        "draft",
+        "plan_builder",
         "or self.creations >= limit or self._is_full():",
         "or self.creations >= limit:",
     ),
-    Mutant("machines of two groups leave a Swarm at once", "draft", "if desired.hold_drain:", "if False:"),
-    Mutant("several machines leave a Swarm at once", "draft", "< desired.drains_max", "< 99"),
+    Mutant("machines of two groups leave a Swarm at once", "plan_builder", "if desired.hold_drain:", "if False:"),
+    Mutant("several machines leave a Swarm at once", "plan_builder", "< desired.drains_max", "< 99"),
     Mutant("what is under way on a member is ignored", "members", "return frozenset(acted_on | ", "return frozenset("),
     Mutant("what is being created is acted on", "members", "if m.request in requests})", "if False})"),
     Mutant(
@@ -252,7 +252,7 @@ OF_GROUPS = (
         "    if desired.removed:\n        return _REMOVED_NUMBERED if desired.numbered else (_remove_all,)\n",
         "",
     ),
-    Mutant("what is not ours is removed", "draft", "if not_ours or unreachable", "if unreachable"),
+    Mutant("what is not ours is removed", "plan_builder", "if not_ours or unreachable", "if unreachable"),
     Mutant(
         "an undone revision is applied again and again",
         "planner",
@@ -260,15 +260,15 @@ OF_GROUPS = (
         "return False and",
     ),
     # pinned data
-    Mutant("data is no reason to stay", "data_holds", "bool(member.volumes) and member.life", "False and member.life"),
-    Mutant("a failed machine goes with its data", "draft", "if self.holds(member):", "if False:"),
-    Mutant("a lost machine is kept for its data", "data_holds", " and member.life is not Life.GONE", ""),
-    Mutant("data blocks the deletion of its group", "data_holds", " and not desired.removed", ""),
-    Mutant("a scale-in holds although another machine could go", "data_holds", "1 if m.healthy else -1", "-1"),
-    Mutant("a replacement goes in place of the failed machine", "data_holds", "1 if m.healthy else -1", "1"),
+    Mutant("data is no reason to stay", "data_blocks", "bool(member.volumes) and member.life", "False and member.life"),
+    Mutant("a failed machine goes with its data", "plan_builder", "if self.holds(member):", "if False:"),
+    Mutant("a lost machine is kept for its data", "data_blocks", " and member.life is not Life.GONE", ""),
+    Mutant("data blocks the deletion of its group", "data_blocks", " and not desired.removed", ""),
+    Mutant("a scale-in holds although another machine could go", "data_blocks", "1 if m.healthy else -1", "-1"),
+    Mutant("a replacement goes in place of the failed machine", "data_blocks", "1 if m.healthy else -1", "1"),
     Mutant(
         "a failed machine with data gets no replacement",
-        "draft",
+        "plan_builder",
         "            self.set_aside.add(member.id)\n            self.total -= 1\n",
         "            self.set_aside.add(member.id)\n",
     ),
@@ -280,7 +280,7 @@ OF_GROUPS = (
     ),
     Mutant("a held machine gets a successor", "rollout", "(*census.current, *kept)", "census.current"),
     Mutant("a held machine stops the repair of others", "health", "len(sick) - replaced >", "len(sick) >"),
-    Mutant("nobody is told of a hold for data", "planner", "in sorted(draft.held)]", "in ()]"),
+    Mutant("nobody is told of a hold for data", "planner", "in sorted(builder.held)]", "in ()]"),
     # managers
     Mutant(
         "two changes to the managers at once", "quorum", 'return "another manager change is under way"  # N2', "pass"
@@ -302,7 +302,9 @@ OF_GROUPS = (
         "return reachable_others >= majority(members - 1)",
         "return True",
     ),
-    Mutant("the own machine goes", "draft", "if is_own_machine(self.census.desired, member) and", "if False and"),
+    Mutant(
+        "the own machine goes", "plan_builder", "if is_own_machine(self.census.desired, member) and", "if False and"
+    ),
     Mutant("half is a majority", "quorum", "return members // 2 + 1", "return members // 2"),
-    Mutant("managers are treated as workers", "draft", "if is_manager and (", "if False and ("),
+    Mutant("managers are treated as workers", "plan_builder", "if is_manager and (", "if False and ("),
 )

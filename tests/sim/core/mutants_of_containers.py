@@ -32,8 +32,8 @@ OF_CONTAINERS = (
         "[e for e in under_way if not _is_throttled(census, e)]",
         "under_way",
     ),
-    _numbered("back-off of the key is ignored", "draft", "or self._creation_waits(from_settled)", ""),
-    _numbered("what is on its way out takes no room", "draft", "self.total + self.going >=", "self.total >="),
+    _numbered("back-off of the key is ignored", "plan_builder", "or self._creation_waits(from_settled)", ""),
+    _numbered("what is on its way out takes no room", "plan_builder", "self.total + self.going >=", "self.total >="),
     # places
     _numbered(
         "lost sources are used",
@@ -78,7 +78,7 @@ OF_CONTAINERS = (
         "(is_backing_off, source in self._failing, ",
     ),
     _numbered(
-        "what is drafted on a source is forgotten",
+        "what is chosen on a source is forgotten",
         "placement",
         "self._lasting[source] += 1",
         "self._lasting[source] += 0",
@@ -86,14 +86,14 @@ OF_CONTAINERS = (
     _numbered(
         "a source that was never heard is taken for empty",
         "replicas",
-        "return bool(hold or draft.census.observed.unlisted)",
+        "return bool(hold or builder.census.observed.unlisted)",
         "return bool(hold)",
     ),
     # jobs
     _numbered(
         "what has completed is done again",
         "replicas",
-        "    held |= draft.census.desired.done\n",
+        "    held |= builder.census.desired.done\n",
         "",
     ),
     # images
@@ -115,7 +115,7 @@ OF_CONTAINERS = (
         "return self.unresponsive.union(self.pulls)",
         "return self.unresponsive",
     ),
-    _numbered("an image that can't be had is not told", "replicas", "    _note_failed_pulls(draft)\n", ""),
+    _numbered("an image that can't be had is not told", "replicas", "    _note_failed_pulls(builder)\n", ""),
     _numbered(
         "an image is looked for when nothing is missing",
         "replicas",
@@ -125,7 +125,7 @@ OF_CONTAINERS = (
     _numbered(
         "what serves goes for an image that can't be had",
         "rollout",
-        "if not (member.healthy and replicas.must_create_first(draft)) and may_leave",
+        "if not (member.healthy and replicas.must_create_first(builder)) and may_leave",
         "if may_leave",
     ),
     # slots
@@ -133,26 +133,26 @@ OF_CONTAINERS = (
     _numbered(
         "numbers under way are forgotten",
         "replicas",
-        "    held |= {e.slot for e in draft.census.ledger.entries if e.kind is ActionKind.CREATE}\n",
+        "    held |= {e.slot for e in builder.census.ledger.entries if e.kind is ActionKind.CREATE}\n",
         "",
     ),
     _numbered(
         "a number is taken before it is vacated",
         "replicas",
-        "if slot not in vacated and not _waits(draft, slot):",
-        "if not _waits(draft, slot):",
+        "if slot not in vacated and not _waits(builder, slot):",
+        "if not _waits(builder, slot):",
     ),
     _numbered(
         "another number is made for one that waits",
         "replicas",
-        "    draft.openings.update(slots)\n",
-        "    draft.openings.update(s for s in slots if not _waits(draft, s))\n",
+        "    builder.openings.update(slots)\n",
+        "    builder.openings.update(s for s in slots if not _waits(builder, s))\n",
     ),
     _numbered(
         "crash loops are not waited for",
         "replicas",
-        "        draft.wake_in(failure.retry_s - draft.now_s)\n        return True\n",
-        "        draft.wake_in(failure.retry_s - draft.now_s)\n",
+        "        builder.wake_in(failure.retry_s - builder.now_s)\n        return True\n",
+        "        builder.wake_in(failure.retry_s - builder.now_s)\n",
     ),
     _numbered(
         "retries have no end", "restarts", "return 0 < desired.limits.restarts_max <= failure.count", "return False"
@@ -193,7 +193,7 @@ OF_CONTAINERS = (
     _numbered(
         "what was created for an old spec is started",
         "health",
-        "        if not is_current(census.desired, member) and member.id not in draft.awaited:\n",
+        "        if not is_current(census.desired, member) and member.id not in builder.awaited:\n",
         "        if False:\n",
     ),
     _numbered("the unhealthy serve on", "planner", "    health.stop_unhealthy,\n", ""),
@@ -226,7 +226,7 @@ OF_CONTAINERS = (
     _numbered("the proven go first", "members", "return (age, -restarts", "return (-age, -restarts"),
     _numbered(
         "an old one goes before the new one has proven itself",
-        "draft",
+        "plan_builder",
         "m.well_s < least_s] if desired",
         "False] if desired",
     ),
@@ -268,7 +268,7 @@ OF_CONTAINERS = (
     _numbered(
         "a silent source stops all rolls",
         "rollout",
-        "return health_known(observed) if draft.census.desired.numbered else observed.complete",
+        "return health_known(observed) if builder.census.desired.numbered else observed.complete",
         "return observed.complete",
     ),
     _numbered(
@@ -292,20 +292,20 @@ OF_CONTAINERS = (
     _numbered(
         "what is made as before leaves before it serves",
         "rollout",
-        "spared = draft.awaited | ",
+        "spared = builder.awaited | ",
         "spared = ",
     ),
     _numbered(
         "what was made as before is not started",
         "health",
-        " and member.id not in draft.awaited:",
+        " and member.id not in builder.awaited:",
         ":",
     ),
     _numbered(
         "new ones take the room of those that wait to be made as before",
         "rollout",
-        "- draft.total - draft.settled_waiting",
-        "- draft.total",
+        "- builder.total - builder.settled_waiting",
+        "- builder.total",
     ),
     _numbered(
         "a new image that can't be had holds up the old one",
@@ -314,11 +314,11 @@ OF_CONTAINERS = (
         "if s not in waiting]",
     ),
     # time
-    _numbered("a silent source is not asked again", "planner", "if draft.census.observed.silent or", "if False or"),
+    _numbered("a silent source is not asked again", "planner", "if builder.census.observed.silent or", "if False or"),
     _numbered(
         "containers are polled",
         "planner",
-        "return UNLISTED_S if _is_unsure(draft) else None",
+        "return UNLISTED_S if _is_unsure(builder) else None",
         "return UNLISTED_S",
     ),
 )

@@ -19,7 +19,7 @@ def run_seed(seed: int) -> None:
     """Raises AssertionError with the broken promise."""
     scenario = DataScenario(seed)
     run_kept(
-        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/data/test_data_holds.py\n"
+        scenario, scenario.main, f"seed {seed}; alone: SKEP_SIM_SEED={seed} pytest tests/sim/data/test_data_blocks.py\n"
     )
 
 

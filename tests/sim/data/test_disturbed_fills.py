@@ -8,7 +8,7 @@ from skep.model.unsaved import FillState
 from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.fakes.container_files import COPY_S
 from tests.sim.data.notes import ANN, SHOP, Notes, reach, with_notes
-from tests.sim.sets.application import BACKUP, DATA, UPLOADS, Application, with_application
+from tests.sim.stack_backups.application import BACKUP, DATA, UPLOADS, Application, with_application
 
 
 @with_notes

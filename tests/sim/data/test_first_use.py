@@ -14,7 +14,7 @@ from skep.model.views.volume_views import VolumeRequest
 from skep.model.volume_backups.transfers import BackupSearch, TransferKind, TransferRequest, TransferState
 from skep.planner.volumes.first_use import NewVolume, held_pins, search_of
 from tests.fakes.restic import SECRET, Content, SimSnapshot
-from tests.planner.backups.swarms import node
+from tests.planner.volume_backups.swarms import node
 from tests.sim.controller import workload
 from tests.sim.data.backed_up import CLUSTER, BackedUp, with_repository
 from tests.sim.database import VOLUME
@@ -214,7 +214,7 @@ def test_a_set_of_a_later_skep_holds_only_the_volumes_that_it_may_have(volume: s
     part = Snapshot("1", "named", SnapshotKind.DRAFT, 1.0, "managers", "old", part_of=sealed.name)
     other = Snapshot("2", "wiki_data", SnapshotKind.BACKUP, 2.0, "managers", "old")
     new = NewVolume("managers", volume, "offsite", node("a"), "new")
-    assert search_of(new, Listing((part, other), sets=(sealed,))).holds_service is is_held
+    assert search_of(new, Listing((part, other), sets=(sealed,))).blocks_service is is_held
 
 
 def test_a_saved_old_copy_is_no_backup_for_the_search() -> None:

@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.runs.helper_image import HelperImage
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.docker.lookups import LookupFailure
 from skep.store.memory import MemoryStore
 from tests.sim.loop import SimClock, run

@@ -9,8 +9,8 @@ from skep.model.views.overview import Attention
 from tests.sim.container_farm import Farm
 from tests.sim.data.backed_up import BackedUp, with_repository
 from tests.sim.data.test_transfers_on_engines import BACKUP, deploy, on_engines, result
-from tests.sim.sets.application import Application
-from tests.sim.sets.test_schedules import history, sleep_past, told, with_alerts
+from tests.sim.stack_backups.application import Application
+from tests.sim.stack_backups.test_schedules import history, sleep_past, told, with_alerts
 
 
 @with_repository

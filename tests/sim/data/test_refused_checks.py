@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.restic.restic import Cause
 from skep.model.restic.upkeep import Chore, Setback
-from skep.planner.backups.upkeep import DAY_S, retry_s
+from skep.planner.volume_backups.upkeep import DAY_S, retry_s
 from tests.sim.data.backed_up import BackedUp, with_repository
 
 

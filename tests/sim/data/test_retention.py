@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.views.overview import Attention
 from skep.model.views.views import ApplyOptions, Caller
 from skep.model.volume_backups.transfers import TransferKind, TransferRequest

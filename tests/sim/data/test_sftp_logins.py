@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.backups.sftp_logins import LOGINS_MAX, ROUTINE_MAX, UNSEEN_S, LoginsTakenError, SftpLogins
+from skep.controller.volume_backups.sftp_logins import LOGINS_MAX, ROUTINE_MAX, UNSEEN_S, LoginsTakenError, SftpLogins
 from skep.model.restic.restic import Backup, BatchPlace, Order
 from skep.model.volume_backups.transfers import TransferKind, TransferState
-from skep.planner.backups.restic_batches import SLOTS_MAX
-from skep.planner.backups.restic_requests import JobInputs, service_body
-from skep.planner.backups.transitions import STALL_S
+from skep.planner.volume_backups.restic_batches import SLOTS_MAX
+from skep.planner.volume_backups.restic_requests import JobInputs, service_body
+from skep.planner.volume_backups.transitions import STALL_S
 from tests.fakes.restic import REPOSITORY
 from tests.sim.data.backed_up import with_repository
 from tests.sim.loop import SimClock, run

@@ -6,9 +6,9 @@ import pytest
 
 from skep.model.restic.restic import Backup, Order
 from skep.model.volume_backups.transfers import TransferKind, TransferStep
-from skep.planner.backups import orders, steps
-from skep.planner.backups.orders import order_of
-from skep.planner.backups.transitions import steps_of
+from skep.planner.volume_backups import orders, steps
+from skep.planner.volume_backups.orders import order_of
+from skep.planner.volume_backups.transitions import steps_of
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import BACKUP, FAULTS, MOVE, RESTORE, Shop, check_end, recover, suffer, with_shop
 

@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.runs.runs import RunRequest
 from skep.model.spec import Key
@@ -15,7 +15,7 @@ from skep.model.views.views import Caller
 from skep.model.views.volume_views import VolumeRequest, VolumeView
 from skep.model.volume_backups.transfers import TransferRequest, TransferStep
 from skep.model.volumes.copy_marks import TRIAL_S
-from skep.planner.backups.transitions import STALL_S
+from skep.planner.volume_backups.transitions import STALL_S
 from skep.store.memory import MemoryStore
 from tests.fakes.restic import SECRET, STALE_S, Content, SimLock
 from tests.sim.controller import workers

@@ -12,14 +12,14 @@ from skep.model import leadership
 from skep.model.restic.restic import HELPER_LABEL
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferStep
 from skep.model.volumes.volumes import Pin
-from skep.planner.backups.reports import EMPTY_SNAPSHOT
+from skep.planner.volume_backups.reports import EMPTY_SNAPSHOT
 from skep.store.documents import decode, pin_path
 from tests.fakes.host import Host
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.database import VOLUME, Database
 from tests.sim.loop import as_test
-from tests.sim.sets.application import Application
+from tests.sim.stack_backups.application import Application
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
 

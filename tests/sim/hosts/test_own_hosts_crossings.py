@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.docker.engine import StaticCluster
 from skep.model.errors import InvalidError, RefusedError, SkepError, UnavailableError

@@ -26,7 +26,7 @@ from tests.cli.shell import exit_code
 from tests.fakes.restic import REPOSITORY, writers
 from tests.sim.installation.test_folder_stacks import WEB
 from tests.sim.installation.test_rebuild import Admin, new_site
-from tests.sim.sets.application import POSTGRES_VARIABLES
+from tests.sim.stack_backups.application import POSTGRES_VARIABLES
 
 COLUMNS = 100
 LINES = 24

@@ -17,8 +17,8 @@ from skep.cli.views.domain_lines import domain_lines
 from skep.cli.waits import url_wait
 from skep.cli.waits.wait import Goal, wait_for
 from skep.model.spec import Key
+from skep.planner.domains.watch import PROXY_LAG_S
 from skep.planner.releases.trials import STAY_UP_S
-from skep.planner.urls.watch import PROXY_LAG_S
 from tests.sim.domain_site import DOMAIN, PROXY_FILE, DomainSite, web
 from tests.sim.installation.test_folder_stacks import DEPLOYED, KilledError, Laptop, laptop
 

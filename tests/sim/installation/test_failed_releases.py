@@ -13,7 +13,7 @@ from skep.cli.terminal.errors import CommandError
 from skep.model.docker.images import unaliased
 from skep.model.docker.swarm_errors import START_ATTEMPTS
 from skep.model.installation.installed import Installed
-from skep.planner.backups.restic_tags import SEAL_TAG
+from skep.planner.volume_backups.restic_tags import SEAL_TAG
 from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.test_folder_stacks import Laptop
 from tests.sim.installation.test_folder_stacks import laptop as laptop  # noqa: PLC0414 - a fixture

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.restic.restic import JobKey
-from skep.planner.backups.job_keys import KEYS_MAX, RETRY_S, USER, VERIFY_S
+from skep.planner.volume_backups.job_keys import KEYS_MAX, RETRY_S, USER, VERIFY_S
 from tests.fakes.restic import REPOSITORY, SimKey
 from tests.sim.installation.served_site import DB, ServedSite, served
 

@@ -17,7 +17,7 @@ from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.values import restore_time
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
-from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
+from skep.planner.volume_backups.restic_tags import BUILD_TAG, ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository, writers
 from tests.sim.installation.test_rebuild import Admin, new_site, retag
 from tests.sim.installation.test_saved_builds import build, rebuilder, running_tag, wait, write_folder

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.commands import sets
+from skep.cli.commands import stack_backups
 from skep.cli.commands.lifecycle import restart_stack
 from skep.cli.commands.stacks import rollback
 from skep.cli.install.stacks import deploys
@@ -122,9 +122,9 @@ def test_a_restore_can_follow_a_rollback_at_once(site: Site, capsys: Output) -> 
     site.sim.repositories["offsite"] = REPOSITORY
     site.laptop.restart_server()
     site.release("2", volumes=["data:/data"], environment={"A": "1"})
-    sets.backup(site.laptop, "shop", True, "table", **options)
+    stack_backups.backup(site.laptop, "shop", True, "table", **options)
     roll_back(site)
-    sets.restore(site.laptop, "shop", (), None, None, None, True, False, None, False, "table", **options)
+    stack_backups.restore(site.laptop, "shop", (), None, None, None, True, False, None, False, "table", **options)
     assert "Stack shop is restored" in capsys.readouterr().out
 
 

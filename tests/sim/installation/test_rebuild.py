@@ -30,7 +30,7 @@ from skep.model.installation.installation import HostState, Login
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.views.overview import Attention
 from skep.model.volume_backups.transfers import TransferKind, TransferRequest
-from skep.planner.backups.restic_tags import ORIGIN_TAG, SEAL_TAG
+from skep.planner.volume_backups.restic_tags import ORIGIN_TAG, SEAL_TAG
 from tests.fakes.restic import REPOSITORY, SECRET, SimRepository, writers
 from tests.sim.installation.served_site import ServedSite
 from tests.sim.installation.test_folder_stacks import WEB, KilledError, Laptop

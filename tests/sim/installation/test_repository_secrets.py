@@ -7,7 +7,7 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.restic.restic import Cause, JobFailure, Listing
 from skep.model.volume_backups.transfers import TransferKind
-from skep.planner.backups.new_secrets import deciding_node
+from skep.planner.volume_backups.new_secrets import deciding_node
 from skep.store.documents import REPOSITORY_ACCESS_PATH
 from tests.fakes.restic import REPOSITORY, SECRET
 from tests.sim.installation.served_site import ServedSite, served

@@ -23,8 +23,8 @@ from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
 from skep.model.disks.disks import DiskUse
 from skep.model.installation.rebuild import Rebuild
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
-from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG
 from skep.planner.installation.rebuild_stacks import as_it_ran, choose_images
+from skep.planner.volume_backups.restic_tags import BUILD_TAG, ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository, SimSnapshot
 from tests.sim.installation.test_rebuild import DB, WEB, Admin, new_site, retag
 

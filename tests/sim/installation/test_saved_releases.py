@@ -22,8 +22,8 @@ from skep.installation.builds.records import FolderRecords
 from skep.installation.stack_files import stack_reader
 from skep.installation.surroundings import LackingBuildsError
 from skep.model.builds.build_record import BuildRecord, image_of
-from skep.planner.backups.restic_tags import BUILD_TAG, ORIGIN_TAG, RELEASE_TAG
 from skep.planner.installation.build_records import Purpose
+from skep.planner.volume_backups.restic_tags import BUILD_TAG, ORIGIN_TAG, RELEASE_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository
 from tests.installation.folders import record_builds_in
 from tests.installation.test_records_on_servers import Command

@@ -11,7 +11,7 @@ from skep.cli.install.repositories import deliver_repositories
 from skep.model.builds.build_record import image_of
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.stack_backups.undone_jobs import JobMark
-from skep.planner.backups.restic_tags import ORIGIN_TAG
+from skep.planner.volume_backups.restic_tags import ORIGIN_TAG
 from tests.fakes.restic import REPOSITORY, SimRepository
 from tests.sim.installation.test_rebuild import Admin, new_site, retag
 from tests.sim.installation.test_saved_builds import (

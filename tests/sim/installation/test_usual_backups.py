@@ -15,7 +15,7 @@ from skep.cli.install.rebuild import Rebuilder
 from skep.cli.install.repositories import deliver_repositories
 from skep.cli.install.terminal import Terminal
 from skep.cli.terminal.errors import CommandError
-from skep.controller.repository.stack_history import policy_of
+from skep.controller.state.stack_history import policy_of
 from skep.installation.stack_files import read_stacks
 from skep.model.backup_policy import StackPolicy
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS, Defaults

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.docker.engine import StaticCluster
 from skep.model.maintenance import Work
 from skep.model.restic.restic import HELPER_IMAGE

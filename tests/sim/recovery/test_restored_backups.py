@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.docker.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.views.views import Caller

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from skep.controller.repository.image_digests import pin
+from skep.controller.state.image_digests import pin
 from skep.model.docker.engine import Image
 from skep.model.state import Record
 from skep.model.views.views import ApplyOptions, Caller

@@ -12,8 +12,8 @@ from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferRequest
 from skep.model.views.views import Caller
-from tests.sim.sets.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
-from tests.sim.sets.test_dumps import failed_at_files
+from tests.sim.stack_backups.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
+from tests.sim.stack_backups.test_dumps import failed_at_files
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from skep.model.docker.exec import STDOUT, ExecRequest
 from skep.model.domains.held_requests import HOLD_HEADER, HoldEnd, is_hold
 from skep.model.domains.proxy_settings import FILES_FLAG, OWN_NAMES_OPTION, QUICK_RELOAD_FLAG, TRANSPORTS_FILE
 from skep.model.json import object_at
-from skep.planner.urls.connections import connect_command
+from skep.planner.domains.connections import connect_command
 from tests.fakes.engine import FakeEngine
 from tests.fakes.process import EchoProcess
 from tests.sim.loop import run

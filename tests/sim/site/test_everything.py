@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from skep.controller.repository.records import RESTORED_PATH
+from skep.controller.state.records import RESTORED_PATH
 from skep.model.errors import BugError, SkepError
 from skep.model.maintenance import RoundState
 from skep.model.runs.runs import RunRequest, RunState

@@ -7,19 +7,19 @@ from unittest.mock import patch
 import pytest
 
 from skep.controller.alerts.courier import Courier
-from skep.controller.automation.backup_schedules import BackupSchedules
 from skep.controller.automation.doctor_schedules import DoctorSchedules
 from skep.controller.automation.run_schedules import RunSchedules
-from skep.controller.backups.driver import TransferDriver
+from skep.controller.automation.volume_backup_schedules import BackupSchedules
 from skep.controller.disks.disks import Disks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.node_facts.probes import Probes
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.runs.runner import Runner
-from skep.controller.sets.driver import StackTransferDriver
+from skep.controller.stack_backups.driver import StackTransferDriver
 from skep.controller.status.overview.monitor import Monitor
 from skep.controller.status.overview.readers import ClusterReader
+from skep.controller.volume_backups.driver import TransferDriver
 from skep.model.leadership import Host
 from tests.log_lines import capture_logs
 from tests.sim.maintenance.maintained import ANN

@@ -5,7 +5,7 @@ import pytest
 from skep.model.domains.domain_history import DomainHistoryView
 from skep.model.spec import Key
 from skep.model.views.views import Caller
-from skep.planner.urls.history import KEPT_S
+from skep.planner.domains.history import KEPT_S
 from tests.sim.stack_project import Project, simulated
 
 URL = "https://shop.test/"

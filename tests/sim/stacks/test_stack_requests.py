@@ -8,9 +8,9 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.service_changes import ServiceChange
 from skep.controller.stacks.survey import Surveyor
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.docker.images import with_tag
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.spec import Key
-from skep.planner.urls.watch import PROXY_LAG_S
+from skep.planner.domains.watch import PROXY_LAG_S
 from tests.sim.stack_project import Project, simulated
 
 URL, WEB = "https://shop.test/up", Key.parse("workload/shop_web")

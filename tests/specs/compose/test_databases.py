@@ -9,7 +9,7 @@ from skep.model.spec import StackSpec
 from skep.specs.canonical import from_json, to_json
 from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.reader import create_requests
-from tests.planner.sets.test_policy_checks import faults, promise
+from tests.planner.stack_backups.test_policy_checks import faults, promise
 from tests.specs.compose.reading import errors, read
 
 HOME = "/var/lib/postgresql"

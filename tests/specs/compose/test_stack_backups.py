@@ -2,9 +2,9 @@
 
 import pytest
 
-from skep.controller.repository.revisions import changes
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.deliveries import contents_hash
+from skep.controller.state.revisions import changes
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.backup_policy import Keep, StackPolicy
 from skep.model.spec import StackSpec
 from skep.specs.canonical import from_json, hidden_text, to_json

@@ -11,10 +11,10 @@ from fastapi import APIRouter
 from starlette.websockets import WebSocket
 
 from skep.api.messages import DOWNLOAD_MESSAGES, DownloadEnded, DownloadHeartbeat, DownloadStarted
-from skep.api.routes.backups import TIME_S_MAX
 from skep.api.routes.events import HEARTBEAT_S
+from skep.api.routes.volume_backups import TIME_S_MAX
 from skep.api.websocket_sessions import receive, receive_start, send, session_router, while_connected
-from skep.controller.sets.downloads import Downloads
+from skep.controller.stack_backups.downloads import Downloads
 from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.stack_backups.downloads import Download, DownloadRequest
 

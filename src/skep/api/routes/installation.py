@@ -10,8 +10,8 @@ from skep.api.bodies import FileBody, StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.file_parser import FileParser
 from skep.api.requests import who
-from skep.api.routes.backups import TIME_S_MAX
 from skep.api.routes.files import Large
+from skep.api.routes.volume_backups import TIME_S_MAX
 from skep.api.schemas import Body, list_schema, response_schema
 from skep.controller.doctor.encryption import Encryption
 from skep.controller.features.installation import InstallationFeature

@@ -8,7 +8,7 @@ from pydantic import Field
 from skep.api.bodies import StrictRoute
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import caller
-from skep.api.routes.sets import StackDrillBody
+from skep.api.routes.stack_backups import StackDrillBody
 from skep.api.routes.volumes import Name
 from skep.api.schemas import response_schema
 from skep.controller.sandboxes.rescues import Rescues

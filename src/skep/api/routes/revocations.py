@@ -11,7 +11,7 @@ from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
 from skep.api.revocations import Revocation, Revocations
 from skep.api.schemas import Body, list_schema, response_schema
-from skep.controller.repository.events import EventLog
+from skep.controller.state.events import EventLog
 from skep.model.errors import RefusedError
 
 

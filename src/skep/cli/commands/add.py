@@ -17,7 +17,7 @@ from skep.installation.projects.addition import plan_addition
 from skep.installation.projects.disk import open_project
 from skep.installation.projects.existing import read_existing
 from skep.installation.projects.questions import Answers
-from skep.installation.projects.stack_folder import find_destination, undo_killed_update, write_draft, write_update
+from skep.installation.projects.stack_folder import find_destination, undo_killed_update, write_sketch, write_update
 from skep.installation.projects.update import plan_update
 from skep.installation.proxy_update import plan_proxy_update
 from skep.installation.secrets import Secrets
@@ -102,13 +102,13 @@ def _add(name: str, directory: str, answers: Answers, command: list[str], *, is_
     destination = find_destination(secrets, name)
     addition = interview(partial(plan_addition, open_project(directory, answers.files), destination), answers, command)
     old_format = folder.marker.format
-    write_draft(addition.draft, secrets)
+    write_sketch(addition.sketch, secrets)
     if is_short:
         print_addition_summary(addition, secrets)
     else:
         print_addition(addition, secrets)
     announce_format(folder, old_format)
-    print_warnings(addition.draft.warnings, addition.stack, addition.stack.warnings, is_short=is_short)
+    print_warnings(addition.sketch.warnings, addition.stack, addition.stack.warnings, is_short=is_short)
     say(next_step(folder, addition.stack))
 
 

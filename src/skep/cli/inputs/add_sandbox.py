@@ -10,15 +10,15 @@ from skep.cli.terminal.secret_input import read_optional
 from skep.installation.folder import Folder, display_path
 from skep.installation.projects.stack_folder import require_new_name, write_stack
 from skep.installation.proxy_update import reaches_sandboxes
-from skep.installation.sandbox_draft import SandboxDraft, new_password
+from skep.installation.sandbox_sketch import SandboxSketch, new_password
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import sandbox_names, stack_reader
 from skep.model.domains.domains import has_path, split_domain
 from skep.model.domains.passwords import LOGIN_USER, PASSWORD_VARIABLE
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_SECRET, SECRETS, STACK_FILE_NAMES
+from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.sandboxes.addresses import host_names
-from skep.planner.urls.proxies import is_proxy_spec
 from skep.specs.compose.folder import FolderStack
 from skep.specs.compose.sandbox_values import WithheldError, own_secret
 
@@ -47,12 +47,12 @@ def add_sandbox(
     original = next(stack for stack in stacks if stack.spec.name == of)
     _check_secrets(name, original)
     _check_domain(domain, original, stacks)
-    draft = SandboxDraft(name, original, domain, [*dict.fromkeys(inherited)], dict(variables))
+    sketch = SandboxSketch(name, original, domain, [*dict.fromkeys(inherited)], dict(variables))
     if can_ask("table"):
-        _ask_about_values(draft, *draft.undecided(secrets))
-    write_stack(secrets, name, draft.files(), draft.own_secrets())
+        _ask_about_values(sketch, *sketch.undecided(secrets))
+    write_stack(secrets, name, sketch.files(), sketch.own_secrets())
     say(f"Wrote {display_path(folder.stacks_path / name / STACK_FILE_NAMES[0])}, which is yours to edit.")
-    say(*map(plain, _report(draft, secrets)), *map(plain, _next_steps(draft, secrets, stacks)))
+    say(*map(plain, _report(sketch, secrets)), *map(plain, _next_steps(sketch, secrets, stacks)))
 
 
 def _check_secrets(name: str, original: FolderStack) -> None:
@@ -72,21 +72,21 @@ def _check_domain(domain: str, original: FolderStack, stacks: Sequence[FolderSta
         raise CommandError(f"--domain: {domain} belongs to {stack.spec.name}. Choose another name")
 
 
-def _ask_about_values(draft: SandboxDraft, variables: Sequence[str], secrets: Sequence[str]) -> None:
-    of = draft.original.spec.name
+def _ask_about_values(sketch: SandboxSketch, variables: Sequence[str], secrets: Sequence[str]) -> None:
+    of = sketch.original.spec.name
     if variables or secrets:
-        tell(_INTRODUCTION.format(name=draft.name, of=of))
+        tell(_INTRODUCTION.format(name=sketch.name, of=of))
     for name in variables:
-        hint = _DATABASE.format(of=of) if draft.is_database_password(name) else ""
+        hint = _DATABASE.format(of=of) if sketch.is_database_password(name) else ""
         if (value := _value_of(f"Variable {name}.{hint}", _REPLIES)) is None:
-            draft.inherited.append(name)
+            sketch.inherited.append(name)
         else:
-            draft.variables[name] = value
+            sketch.variables[name] = value
     for name in secrets:
         if (value := _value_of(f"Secret {name}.", _REPLIES[:-1])) is None:
-            draft.inherited.append(name)
+            sketch.inherited.append(name)
         else:
-            draft.secrets[name] = value.encode()
+            sketch.secrets[name] = value.encode()
 
 
 def _value_of(question: str, replies: Sequence[str]) -> str | None:
@@ -107,36 +107,36 @@ def _value_of(question: str, replies: Sequence[str]) -> str | None:
                 return value
 
 
-def _report(draft: SandboxDraft, secrets: Secrets) -> Iterator[str]:
-    if draft.addresses:
-        yield f"These variables got the sandbox's domain: {', '.join(draft.addresses)}."
-    if draft.has_password:
-        command = f"skep secret get {draft.name}{ENV_SECRET}"
+def _report(sketch: SandboxSketch, secrets: Secrets) -> Iterator[str]:
+    if sketch.addresses:
+        yield f"These variables got the sandbox's domain: {', '.join(sketch.addresses)}."
+    if sketch.has_password:
+        command = f"skep secret get {sketch.name}{ENV_SECRET}"
         yield f"Log in as {LOGIN_USER}. `{command}` prints the password as {PASSWORD_VARIABLE}."
-    elif host_names(draft.original.spec.contents):
+    elif host_names(sketch.original.spec.contents):
         yield "It has no domain, since you gave no --domain. `skep forward` reaches its services."
-    if not draft.suits_previews:
+    if not sketch.suits_previews:
         yield "For previews, put ${COMPOSE_PROJECT_NAME} into its domain, so that each gets a name of its own."
     try:
-        warnings = draft.read(secrets).stack.warnings
+        warnings = sketch.read(secrets).stack.warnings
     except InvalidError:
         return
-    own = f"/{draft.name}/"
+    own = f"/{sketch.name}/"
     yield from (f"Warning: {warning}" for warning in warnings if own in warning.file)
 
 
-def _next_steps(draft: SandboxDraft, secrets: Secrets, stacks: Sequence[FolderStack]) -> Iterator[str]:
+def _next_steps(sketch: SandboxSketch, secrets: Secrets, stacks: Sequence[FolderStack]) -> Iterator[str]:
     try:
-        draft.read(secrets)
+        sketch.read(secrets)
     except InvalidError as error:
         yield "It cannot be deployed yet:"
         yield from (f"  {fault}" for fault in error.faults)
         variables = error.variables if isinstance(error, WithheldError) else ()
-        if passwords := [name for name in variables if draft.is_database_password(name)]:
-            yield f"  To fill it with the data of {draft.original.spec.name}, inherit {', '.join(passwords)}."
+        if passwords := [name for name in variables if sketch.is_database_password(name)]:
+            yield f"  To fill it with the data of {sketch.original.spec.name}, inherit {', '.join(passwords)}."
     bodies = ((stack.spec.name, service.body) for stack in stacks for service in stack.spec.contents.services)
     apart = [name for name, body in bodies if is_proxy_spec(body) and not reaches_sandboxes(body)]
-    if apart and draft.has_password:
+    if apart and sketch.has_password:
         yield f"The proxy cannot reach sandboxes yet. Run `skep add {apart[0]} --update`, and deploy it."
     install = "" if secrets.folder.marker.swarm_id else " after `skep install`"
-    yield f"Nothing is deployed yet. Commit the folder, and run `skep deploy {draft.name}`{install}."
+    yield f"Nothing is deployed yet. Commit the folder, and run `skep deploy {sketch.name}`{install}."

@@ -28,13 +28,13 @@ from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack_backups.gaps import GapKind
 from skep.model.volumes.volumes import is_on_disk
+from skep.planner.domains.certificates import may_use_lets_encrypt, orders_at_start
+from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
-from skep.planner.sets.gaps import ClusterContents, gaps
-from skep.planner.sets.serving import serving
-from skep.planner.sets.usual_policy import Surroundings, possible_repositories, uncovered_volumes
-from skep.planner.urls.certificates import may_use_lets_encrypt, orders_at_start
-from skep.planner.urls.proxies import is_proxy_spec
+from skep.planner.stack_backups.gaps import ClusterContents, gaps
+from skep.planner.stack_backups.serving import serving
+from skep.planner.stack_backups.usual_policy import Surroundings, possible_repositories, uncovered_volumes
 from skep.specs.compose.folder import FolderStack
 from skep.specs.stack_service import workload_of
 

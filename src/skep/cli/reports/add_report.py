@@ -10,8 +10,8 @@ from skep.cli.terminal.output import print_data, say, tell
 from skep.installation.copies import update_command
 from skep.installation.folder import Folder, display_path
 from skep.installation.projects.addition import Addition
-from skep.installation.projects.draft import PASSWORDS_ORIGIN, STACK_FILE, Draft
 from skep.installation.projects.existing import Existing
+from skep.installation.projects.sketch import PASSWORDS_ORIGIN, STACK_FILE, Sketch
 from skep.installation.projects.update import Update
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import has_source
@@ -28,32 +28,32 @@ _FREQUENT_BACKUPS = '"Back up every few minutes" in docs/data.md'
 
 def print_addition(addition: Addition, secrets: Secrets) -> None:
     """Print the user's new file, and name all other files that were written."""
-    draft = addition.draft
-    directory = secrets.folder.stacks_path / draft.name
+    sketch = addition.sketch
+    directory = secrets.folder.stacks_path / sketch.name
     say(f"Wrote {display_path(directory / STACK_FILE)}, which is yours to edit:", "")
-    print_data(*(f"    {line}".rstrip() for line in draft.text().splitlines()), "")
+    print_data(*(f"    {line}".rstrip() for line in sketch.text().splitlines()), "")
     say(f"Wrote {display_path(directory / GENERATED_FILE)}, with the answers and the corrections.")
-    if draft.copies:
-        say(printable(f"Copied beside it, unencrypted: {', '.join(draft.copies)}"))
-        say(_update_advice(draft))
-    for name, origin in draft.origins.items():
+    if sketch.copies:
+        say(printable(f"Copied beside it, unencrypted: {', '.join(sketch.copies)}"))
+        say(_update_advice(sketch))
+    for name, origin in sketch.origins.items():
         say(printable(f"Encrypted {origin} as {display_path(secrets.path(name))}"))
-    if draft.passwords:
-        say(f"The copies' passwords are now the encrypted variables {_password_variables(draft)}.")
-    say(*map(printable, _replacement_lines(draft)))
-    say(*_env_file_advice(draft), *_data_lines(addition, is_short=False))
+    if sketch.passwords:
+        say(f"The copies' passwords are now the encrypted variables {_password_variables(sketch)}.")
+    say(*map(printable, _replacement_lines(sketch)))
+    say(*_env_file_advice(sketch), *_data_lines(addition, is_short=False))
 
 
 def print_addition_summary(addition: Addition, secrets: Secrets) -> None:
     """Print the route, the copies, the secrets and the data of a new stack, in about one line each."""
-    draft = addition.draft
-    own_file = display_path(secrets.folder.stacks_path / draft.name / STACK_FILE)
+    sketch = addition.sketch
+    own_file = display_path(secrets.folder.stacks_path / sketch.name / STACK_FILE)
     lines = [" ".join([f"Wrote {own_file}, which is yours to edit.", *_route_sentences(addition.stack)])]
-    if draft.copies:
-        lines += (f"Copied into the stack, unencrypted: {_paths_text(draft.copies)}", _update_advice(draft))
-    if encrypted := _encrypted(draft):
+    if sketch.copies:
+        lines += (f"Copied into the stack, unencrypted: {_paths_text(sketch.copies)}", _update_advice(sketch))
+    if encrypted := _encrypted(sketch):
         lines.append(f"Encrypted: {', '.join(encrypted)}")
-    lines += (*_replacement_lines(draft), *_env_file_advice(draft), *_data_lines(addition, is_short=True))
+    lines += (*_replacement_lines(sketch), *_env_file_advice(sketch), *_data_lines(addition, is_short=True))
     say(*map(printable, lines))
 
 
@@ -73,7 +73,7 @@ def print_update(update: Update, existing: Existing, *, is_short: bool) -> None:
 
 
 def print_warnings(texts: Sequence[str], stack: Stack, warnings: Sequence[Fault], *, is_short: bool) -> None:
-    """Print the draft's warnings, and then the reader's. The published passwords come last, where they are seen.
+    """Print the sketch's warnings, and then the reader's. The published passwords come last, where they are seen.
 
     The short form has no notes, which ask for no action, and which the first plan prints.
     """
@@ -121,39 +121,39 @@ def _route_sentences(stack: Stack) -> Iterator[str]:
             yield f"{', '.join(domains)} leads to {name}{port}."
 
 
-def _encrypted(draft: Draft) -> list[str]:
+def _encrypted(sketch: Sketch) -> list[str]:
     """The project's files that became secrets, and the variables that took the passwords out of the copies."""
-    files = [origin for origin in dict.fromkeys(draft.origins.values()) if origin != PASSWORDS_ORIGIN]
-    if not draft.passwords:
+    files = [origin for origin in dict.fromkeys(sketch.origins.values()) if origin != PASSWORDS_ORIGIN]
+    if not sketch.passwords:
         return files
-    return [*files, f"the copies' passwords, now in {_password_variables(draft)}"]
+    return [*files, f"the copies' passwords, now in {_password_variables(sketch)}"]
 
 
-def _password_variables(draft: Draft) -> str:
-    return ", ".join(sorted(set(draft.passwords.values())))
+def _password_variables(sketch: Sketch) -> str:
+    return ", ".join(sorted(set(sketch.passwords.values())))
 
 
-def _replacement_lines(draft: Draft) -> Iterator[str]:
+def _replacement_lines(sketch: Sketch) -> Iterator[str]:
     """The values that the stack has in place of the project's."""
-    if draft.replaced:
-        yield f"Generated random values for {', '.join(draft.replaced)}."
-    yield from (f"To see the login's {name}, run `{command}`." for name, command in draft.logins.items())
-    if draft.live_values:
-        yield f"Set for the live site: {', '.join(map('='.join, draft.live_values.items()))}"
-    for file, rule in sorted(draft.ignore_rules):
+    if sketch.replaced:
+        yield f"Generated random values for {', '.join(sketch.replaced)}."
+    yield from (f"To see the login's {name}, run `{command}`." for name, command in sketch.logins.items())
+    if sketch.live_values:
+        yield f"Set for the live site: {', '.join(map('='.join, sketch.live_values.items()))}"
+    for file, rule in sorted(sketch.ignore_rules):
         yield f"Added the line `{rule}` to {display_path(file)}. Commit that in the project."
-    for name in draft.project.pinned:
-        yield f"{name} runs {draft.project.services.section(name)['image']}, since the project names no version."
+    for name in sketch.project.pinned:
+        yield f"{name} runs {sketch.project.services.section(name)['image']}, since the project names no version."
 
 
-def _update_advice(draft: Draft) -> str:
-    return f"Deploys read these copies. After a change of the project, run `{update_command(draft.name)}`."
+def _update_advice(sketch: Sketch) -> str:
+    return f"Deploys read these copies. After a change of the project, run `{update_command(sketch.name)}`."
 
 
-def _env_file_advice(draft: Draft) -> Iterator[str]:
-    project = draft.project
+def _env_file_advice(sketch: Sketch) -> Iterator[str]:
+    project = sketch.project
     if any(path != project.dotenv for path in project.variable_files.intersection(project.texts)):
-        yield f"To change a variable of an env_file, run `skep env set {draft.name} --file SECRET NAME`."
+        yield f"To change a variable of an env_file, run `skep env set {sketch.name} --file SECRET NAME`."
 
 
 def _data_lines(addition: Addition, *, is_short: bool) -> Iterator[str]:

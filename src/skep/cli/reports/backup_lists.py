@@ -8,11 +8,11 @@ the policy, the newest backup and the command that restores it come last.
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
-from skep.cli.views import volume_tables
-from skep.cli.terminal.output import Table, moment, plain, remark_lines, show_whole
 from skep.cli.responses import SetView, StackBackupsView, StackTransfer, VolumeHistoryView
-from skep.cli.waits.transfer_wait import SomeTransfer
+from skep.cli.terminal.output import Table, moment, plain, remark_lines, show_whole
+from skep.cli.views import volume_tables
 from skep.cli.views.volume_tables import AnyTransfer, contents_lines, parts_text, proof_text, proof_verb, short_id, when
+from skep.cli.waits.transfer_wait import SomeTransfer
 from skep.model import suggest
 
 # --- Stacks

@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from typing import cast
 
 from skep.cli.connection.client import Client
+from skep.cli.responses import ChangeView, ObjectPlanView, PlanView
 from skep.cli.terminal.errors import blocked_dry_run
 from skep.cli.terminal.output import INDENT, Table, emit, flush, plain, remark_lines, show
-from skep.cli.responses import ChangeView, ObjectPlanView, PlanView
 from skep.cli.views.schedule_tables import planned_run
 from skep.cli.views.stack_tables import field_lines, name_lines, plan_lines
 from skep.cli.waits.wait import goals, wait_for

@@ -4,8 +4,8 @@ import time
 from collections.abc import Iterator
 
 from skep.cli.reports.changes import details
-from skep.cli.terminal.output import INDENT, age, plain, remark_line, remark_lines, remarks_of, show_whole
 from skep.cli.responses import CommitInfo, SourcePlanView, SourceView
+from skep.cli.terminal.output import INDENT, age, plain, remark_line, remark_lines, remarks_of, show_whole
 from skep.cli.views.source_tables import short, stack_table, state_text
 from skep.model.formats.durations import duration_text
 from skep.model.remarks import Severity

@@ -10,7 +10,7 @@ from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import Validator
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model import suggest
 from skep.model.errors import RefusedError
 from skep.model.remarks import Remark

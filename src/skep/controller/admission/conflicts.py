@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.workload_index import name_term, port_terms
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.workload_index import name_term, port_terms
 from skep.model.docker.engine import ClusterKind
 from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec

@@ -9,10 +9,10 @@ from skep.controller.admission.database_versions import DatabaseChange, Database
 from skep.controller.admission.volume_checks import READ_S
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.sandboxes import sandbox_of
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import wanted_workloads
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release, UnsavedGuard
 from skep.controller.volume_pins import Pins

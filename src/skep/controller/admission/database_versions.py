@@ -1,20 +1,23 @@
-"""Reads the versions of databases before and after a change. `planner/backups/database_upgrades.py` compares them."""
+"""Reads the versions of databases before and after a change.
+
+`planner/volume_backups/database_upgrades.py` compares them.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.controller.loop.observations import Observations
 from skep.controller.node_facts.database_images import DatabaseImages, settled_reference
-from skep.controller.repository.image_digests import pinned
-from skep.controller.repository.revisions import stopped_by
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.image_digests import pinned
+from skep.controller.state.revisions import stopped_by
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.volume_pins import Pins
 from skep.model.databases.database_images import names_version
 from skep.model.docker.images import unaliased
 from skep.model.spec import WorkloadSpec
 from skep.model.stacks.risks import Risk
-from skep.planner.backups.database_files import database_of
-from skep.planner.backups.database_upgrades import (
+from skep.planner.volume_backups.database_files import database_of
+from skep.planner.volume_backups.database_upgrades import (
     DatabaseImage,
     DeployedDatabase,
     can_move,

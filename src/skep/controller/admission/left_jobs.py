@@ -3,8 +3,8 @@
 That job may be the migration that the user has just fled from. Only a deploy takes a backup before it.
 """
 
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_workloads import is_left_job
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_workloads import is_left_job
 from skep.model import suggest
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec

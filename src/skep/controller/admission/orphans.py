@@ -9,7 +9,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.docker.engine import ClusterKind
 from skep.model.errors import NotFoundError, NotReadyError, SkepError
 from skep.model.machine import InstanceDescription

@@ -10,8 +10,8 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.revisions import as_begun, as_settled, fields, revision_at, stop_notes, stopped_by
-from skep.controller.repository.specs import SpecCatalog, is_unchanged, next_document
+from skep.controller.state.revisions import as_begun, as_settled, fields, revision_at, stop_notes, stopped_by
+from skep.controller.state.specs import SpecCatalog, is_unchanged, next_document
 from skep.model.docker.images import normal
 from skep.model.errors import SkepError
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
@@ -19,7 +19,7 @@ from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views.views import PLAIN, ActionView, ApplyOptions, EffectView, FieldView, PlanView, PositionView
-from skep.planner.data_holds import describe_held_volumes, explain_hold
+from skep.planner.data_blocks import describe_held_volumes, explain_block
 from skep.planner.explain.messages import (
     EVERYWHERE,
     RECREATED,
@@ -127,7 +127,7 @@ class EffectPredictor:
         else:
             held = held_machines(*await self._group_state(before, after, self._observations.seen(after.key)))
             noun = "machine"
-        note = Note(NoteKind.HOLDS_DATA, detail=explain_hold(sorted(held, key=lambda one: one.id), noun))
+        note = Note(NoteKind.HOLDS_DATA, detail=explain_block(sorted(held, key=lambda one: one.id), noun))
         return (explain_note(note, after.key.name),) if held else ()
 
     async def _group_state(

@@ -9,7 +9,7 @@ from skep.controller.admission.volume_checks import READ_S, DataRequest
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.domains.held_requests import without_carriers
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, UnavailableError

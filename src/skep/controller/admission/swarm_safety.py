@@ -15,7 +15,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.groups.machine_reach import MachineReach
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import RefusedError
 from skep.model.spec import GroupSpec, Spec
 from skep.model.state import Role

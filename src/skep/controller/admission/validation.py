@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Mapping, Sequence
 from skep.controller.admission.orphans import Elsewhere, all_here
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.docker.engine import ClusterKind
 from skep.model.errors import Fault, InvalidError, NotFoundError
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec

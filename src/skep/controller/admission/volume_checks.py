@@ -9,13 +9,13 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from skep.controller.backups.restic_jobs import access_of
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_workloads import wanted_workloads
-from skep.controller.repository.workload_index import deleted_terms
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_workloads import wanted_workloads
+from skep.controller.state.workload_index import deleted_terms
+from skep.controller.volume_backups.restic_jobs import access_of
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.docker.engine import ClusterKind, Node
@@ -28,12 +28,8 @@ from skep.model.stack import StackContents
 from skep.model.swarm.service_stop import is_stopped
 from skep.model.views.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes.volumes import VolumeSite, backup_policies, kept_volumes
-from skep.planner.backups.expected_stops import stop_warnings
-from skep.planner.backups.long_freezes import frequent_warnings
-from skep.planner.backups.members import members_of
-from skep.planner.backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.explain.object_problems import listing
-from skep.planner.sets.policy_checks import (
+from skep.planner.stack_backups.policy_checks import (
     changed_set_notes,
     displaced_notes,
     joining_notes,
@@ -42,6 +38,10 @@ from skep.planner.sets.policy_checks import (
     policy_effects,
     set_faults,
 )
+from skep.planner.volume_backups.expected_stops import stop_warnings
+from skep.planner.volume_backups.long_freezes import frequent_warnings
+from skep.planner.volume_backups.members import members_of
+from skep.planner.volume_backups.policy_checks import ClusterFacts, access_note, policy_faults, policy_notes
 from skep.planner.volumes.checks import (
     Writer,
     live_writer,

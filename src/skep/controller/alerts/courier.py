@@ -12,8 +12,8 @@ from itertools import count
 from skep.controller.alerts.results import ResultFinder
 from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.site_pause import SitePause
+from skep.controller.state.events import EventLog
+from skep.controller.state.site_pause import SitePause
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.alerts import Message, Outbox, Receiver, ReceiverAnswer, ReceiverKind, Topic
 from skep.model.domains.urls import DomainView

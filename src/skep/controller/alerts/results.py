@@ -4,10 +4,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.build_commits import BuildCommits
-from skep.controller.repository.revisions import attribution
-from skep.controller.repository.sandboxes import sandbox_of
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.build_commits import BuildCommits
+from skep.controller.state.revisions import attribution
+from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.specs import SpecCatalog
 from skep.model.alerts import Notice, Topic
 from skep.model.spec import Key
 from skep.model.state import Event, Revision

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.leader_store import LeaderStore
 from skep.controller.status.overview.monitor import OVERVIEW
 from skep.model.errors import UnavailableError
 from skep.model.views.overview import Attention, ProblemView

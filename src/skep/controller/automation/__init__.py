@@ -6,8 +6,8 @@ or missed. Each kind of work has a scheduler of its own, and an implementation o
 and carries out the decisions:
 
 - `run_schedules.py`: the runs of workloads.
-- `backup_schedules.py`: the backups of single volumes.
-- `set_schedules.py`: the backups and drills of stacks.
+- `volume_backup_schedules.py`: the backups of single volumes.
+- `stack_backup_schedules.py`: the backups and drills of stacks.
 - `doctor_schedules.py`: the checkups of clusters.
 - `maintenance_schedules.py`: the rounds of maintenance on groups of hosts.
 

@@ -7,13 +7,13 @@ again afterwards. The stored transfers alone tell whether one is due, so a new l
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import MaintenanceHolds
-from skep.controller.repository.sandboxes import sandbox_of
-from skep.controller.repository.stack_history import is_deploy_open
-from skep.controller.sets.plans import StackTransferPlanner
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.maintenance.blocks import MaintenanceBlocks
+from skep.controller.stack_backups.plans import StackTransferPlanner
+from skep.controller.stack_backups.transfers import StackTransfers
+from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.stack_history import is_deploy_open
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
-from skep.planner.sets.records import undrilled_set
+from skep.planner.stack_backups.records import undrilled_set
 
 WHY = "no drill has passed for this recipe and image yet"
 
@@ -25,7 +25,7 @@ class FirstDrills:
     """Runs a task for each stack whose last set is due for its first drill, until that drill has begun."""
 
     def __init__(
-        self, planner: StackTransferPlanner, transfers: StackTransfers, holds: MaintenanceHolds, supervisor: Supervisor
+        self, planner: StackTransferPlanner, transfers: StackTransfers, holds: MaintenanceBlocks, supervisor: Supervisor
     ) -> None:
         self._planner = planner
         self._transfers = transfers

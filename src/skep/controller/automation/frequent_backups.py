@@ -1,4 +1,6 @@
-"""Starts the frequent backups of `every`, when no other work comes first. `planner/sets/frequent.py` has their times.
+"""Starts the frequent backups of `every`, when no other work comes first.
+
+`planner/stack_backups/frequent.py` has their times.
 
 The stored transfers alone tell whether one is due, so a new leader just continues. A single task starts them all,
 and so no two meet on a node.
@@ -12,15 +14,15 @@ from dataclasses import replace
 from skep.controller.automation.scheduler import WHO
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import MaintenanceHolds
-from skep.controller.repository.stack_history import current_deploy, is_deploy_open
-from skep.controller.sets.plans import StackTransferPlanner
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.maintenance.blocks import MaintenanceBlocks
+from skep.controller.stack_backups.plans import StackTransferPlanner
+from skep.controller.stack_backups.transfers import StackTransfers
+from skep.controller.state.stack_history import current_deploy, is_deploy_open
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
-from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.transitions import WAIT_S
-from skep.planner.sets import frequent
-from skep.planner.sets.records import undrilled_set
+from skep.planner.stack_backups import frequent
+from skep.planner.stack_backups.records import undrilled_set
+from skep.planner.volume_backups.members import CoveredStack
+from skep.planner.volume_backups.transitions import WAIT_S
 from skep.ports import Clock
 
 TASK = "frequent backups"
@@ -39,7 +41,7 @@ class FrequentBackups:
         self,
         planner: StackTransferPlanner,
         transfers: StackTransfers,
-        holds: MaintenanceHolds,
+        holds: MaintenanceBlocks,
         has_upkeep_turn: Callable[[str], bool],
         supervisor: Supervisor,
         clock: Clock,

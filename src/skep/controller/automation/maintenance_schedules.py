@@ -12,8 +12,8 @@ from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import RETRY_S
 from skep.controller.maintenance.rounds import Rounds
-from skep.controller.repository.revisions import paused_by
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.revisions import paused_by
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.maintenance import Due, MaintenancePolicy, RoundRequest, RoundState
 from skep.model.runs.schedules import ScheduleStart

@@ -4,9 +4,9 @@ import math
 
 from skep.controller.automation.scheduler import WHO, Schedule, Scheduler, Schedules
 from skep.controller.loop.alarm import CLOCK_CHECK_S
-from skep.controller.maintenance.holds import MaintenanceHolds
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.maintenance.blocks import MaintenanceBlocks
 from skep.controller.runs.runs import Runs
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.schedule_views import scheduled_spec, suspension
 from skep.controller.status.status import Status
 from skep.model.runs.runs import RunRequest, RunState
@@ -24,7 +24,9 @@ class RunSchedules(Schedules):
     path = SCHEDULES_PATH
     title = "job schedules"
 
-    def __init__(self, catalog: SpecCatalog, runs: Runs, status: Status, holds: MaintenanceHolds, clock: Clock) -> None:
+    def __init__(
+        self, catalog: SpecCatalog, runs: Runs, status: Status, holds: MaintenanceBlocks, clock: Clock
+    ) -> None:
         self._catalog = catalog
         self._runs = runs
         self._status = status

@@ -13,9 +13,9 @@ from typing import Protocol
 
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import RETRY_S, Supervisor
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.site_pause import SitePause
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.site_pause import SitePause
 from skep.model.errors import NotFoundError
 from skep.model.formats.timetable import timetable
 from skep.model.installation.installed import PausedSchedule

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.builds.copies import EngineOf
 from skep.controller.builds.streams import load_checked
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
+from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.builds.builds import readable
 from skep.model.builds.saved_builds import SavedBuild, SavedRelease
@@ -25,7 +25,7 @@ from skep.model.json import JsonObject
 from skep.model.restic import restic
 from skep.model.restic.restic import Cause, JobFailure, Listing, Order, Outcome
 from skep.piping import pipe
-from skep.planner.backups.saved_builds import layers_digest
+from skep.planner.volume_backups.saved_builds import layers_digest
 from skep.ports import Clock, Engine
 
 LABEL = "skep.build-scratch"

@@ -2,7 +2,7 @@
 
 A *pass* lists the repository, and saves the builds that it lacks. One follows each deploy and each backup.
 If the servers keep the stack's build records, a pass first saves its *release*, which says which builds run.
-`planner/backups/saved_builds.py` and `saved_releases.py` decide.
+`planner/volume_backups/saved_builds.py` and `saved_releases.py` decide.
 """
 
 import asyncio
@@ -15,11 +15,11 @@ from functools import partial
 from skep.controller.builds.archives import BuildArchives, failure_of
 from skep.controller.builds.builds import Builds
 from skep.controller.loop.alarm import Alarm
-from skep.controller.repository.released_builds import released_builds
-from skep.controller.repository.sandboxes import sandbox_of
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.stack_builds import builds_of, kept_builds
-from skep.controller.repository.stack_history import is_deploy_open, policy_of
+from skep.controller.state.released_builds import released_builds
+from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.stack_builds import builds_of, kept_builds
+from skep.controller.state.stack_history import is_deploy_open, policy_of
 from skep.model.builds import stack_records
 from skep.model.builds.builds import readable
 from skep.model.builds.saved_builds import BuildBackupRecord, SavedBuild
@@ -30,9 +30,9 @@ from skep.model.spec import Key, Kind
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StoredStackTransfer
 from skep.model.swarm.nodes import address_of
 from skep.model.views.overview import ProblemView
-from skep.planner.backups import saved_builds, saved_releases
 from skep.planner.builds import Spread
 from skep.planner.explain.object_problems import listing as joined
+from skep.planner.volume_backups import saved_builds, saved_releases
 from skep.store.documents import SpecDocument
 
 BACKUPS = "backups of builds"
@@ -69,7 +69,7 @@ class _Stack:
 class BuildBackups:
     """Runs the passes of all stacks.
 
-    hold_of: says why a cluster's backups must wait, or returns "".
+    block_of: says why a cluster's backups must wait, or returns "".
     publish: replaces the problems of one source in the overview.
     own_address: that of this server's node, or "".
     """
@@ -79,7 +79,7 @@ class BuildBackups:
         builds: Builds,
         archives: BuildArchives,
         pause: SitePause,
-        hold_of: Callable[[str], str],
+        block_of: Callable[[str], str],
         publish: Callable[[str, Sequence[ProblemView]], None],
         own_address: str,
     ) -> None:
@@ -92,7 +92,7 @@ class BuildBackups:
         self._clock = builds.parts.clock
         self._archives = archives
         self._pause = pause
-        self._hold_of = hold_of
+        self._hold_of = block_of
         self._publish = publish
         self._alarm = Alarm(self._clock)
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)

@@ -13,14 +13,14 @@ from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.loop.wakeups import Wakeups
-from skep.controller.repository.build_commits import BuildCommits
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_builds import builds_in_history, builds_of
-from skep.controller.repository.stack_history import current_deploy
-from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.controller.state.build_commits import BuildCommits
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_builds import builds_in_history, builds_of
+from skep.controller.state.stack_history import current_deploy
+from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.model.builds.build_views import BuildState, BuildsView, KnownBuild, KnownBuilds
 from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.model.builds.stack_records import NamedRecord

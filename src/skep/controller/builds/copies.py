@@ -14,7 +14,7 @@ from skep.controller.builds.room import Room
 from skep.controller.builds.tags import NodeTags
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.events import EventLog
+from skep.controller.state.events import EventLog
 from skep.model.builds.build_views import BuildCopyView
 from skep.model.builds.builds import is_build, readable
 from skep.model.builds.layers import CopiedBuild, is_temporary

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.builds.layers import CopiedBuild, CopiedBuilds
 from skep.planner.layers import pruned
 from skep.store.documents import COPIED_BUILDS_PATH

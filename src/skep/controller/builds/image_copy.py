@@ -18,8 +18,8 @@ from skep.model.builds.layers import Blob, CopiedBuilds, CopiedLayer
 from skep.model.docker.engine import Image
 from skep.model.docker.swarm_errors import is_out_of_space
 from skep.model.errors import NoRoomError, SkepError, StaleTermError, UnavailableError
-from skep.planner.backups.saved_builds import layers_digest
 from skep.planner.layers import best_base
+from skep.planner.volume_backups.saved_builds import layers_digest
 from skep.ports import Engine
 
 

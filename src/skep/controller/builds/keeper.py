@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from skep.controller.builds.builds import Builds
 from skep.controller.builds.loader import BuildLoader
-from skep.controller.repository import stack_jobs
-from skep.controller.repository.revisions import must_not_run
-from skep.controller.repository.stack_builds import builds_of
-from skep.controller.repository.stack_history import current_deploy
+from skep.controller.state import stack_jobs
+from skep.controller.state.revisions import must_not_run
+from skep.controller.state.stack_builds import builds_of
+from skep.controller.state.stack_history import current_deploy
 from skep.controller.workloads.swarm.status import has_restart_limit
 from skep.model.builds.builds import readable
 from skep.model.errors import ConflictError, RefusedError

@@ -8,9 +8,9 @@ from skep.controller.builds.builds import Builds
 from skep.model.builds.builds import readable
 from skep.model.docker.engine import Node
 from skep.model.errors import RejectedError, SkepError, StaleTermError
-from skep.planner.backups.saved_builds import snapshots_of
 from skep.planner.builds import BuildOrigin, Spread, after_failure
 from skep.planner.explain.object_problems import listing as joined
+from skep.planner.volume_backups.saved_builds import snapshots_of
 
 LOADS = "loads of builds"
 """The name of this work in problems."""

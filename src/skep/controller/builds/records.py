@@ -5,12 +5,12 @@ from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.topology import unplaced
-from skep.controller.repository import stack_jobs
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_builds import builds_of, kept_builds
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state import stack_jobs
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_builds import builds_of, kept_builds
+from skep.controller.state.stack_history import stack_of
 from skep.model.builds.build_record import BuildRecord, image_of, time_in
 from skep.model.builds.builds import is_build
 from skep.model.builds.stack_records import NamedRecord, StackRecords, StackRecordsView, Supply, by_name, named

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from skep.model.errors import RejectedError, SkepError, StaleTermError
 from skep.piping import pipe
-from skep.planner.backups.saved_builds import layers_digest
+from skep.planner.volume_backups.saved_builds import layers_digest
 from skep.ports import Engine
 
 

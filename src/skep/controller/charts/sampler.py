@@ -9,8 +9,8 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.domains.urls import UrlView
 from skep.model.views.charts import STEP_S, ChartsView, Quantity
+from skep.planner.domains.watch import Watch
 from skep.planner.requests.traffic import Minute
-from skep.planner.urls.watch import Watch
 from skep.ports import Clock
 
 SAMPLES = "the samples for charts"

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 
 from skep.model.docker.engine import UseCounters
 from skep.model.views.charts import Quantity
+from skep.planner.domains.targets import Result
 from skep.planner.requests.traffic import Minute
-from skep.planner.urls.targets import Result
 
 
 @dataclass(frozen=True, slots=True)

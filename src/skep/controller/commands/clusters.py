@@ -12,9 +12,9 @@ from skep.controller.groups.hosts.export import export
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.operations.nodes import Nodes
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import attribution
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.model.docker.engine import NO_SWARM_ID
 from skep.model.spec import Key, Kind

@@ -17,8 +17,8 @@ from skep.controller.commands.writer import WRITE_ATTEMPTS, SpecWriter, changed_
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.kinds.handler import Update
 from skep.controller.operations.volumes import Volumes
-from skep.controller.repository.revisions import begin, is_paused_by_user, stopped_by
-from skep.controller.repository.specs import OtherGenerationError
+from skep.controller.state.revisions import begin, is_paused_by_user, stopped_by
+from skep.controller.state.specs import OtherGenerationError
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.remarks import Remark, as_notes

@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterable, Sequence
 from skep.controller.admission.checks import Checks
 from skep.controller.clusters.topology import Place, Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.sandboxes import sandbox_of
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind

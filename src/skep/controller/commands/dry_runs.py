@@ -13,7 +13,7 @@ from skep.controller.commands.intake import Intake
 from skep.controller.commands.lifecycle import Lifecycle
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.groups.homes import GroupHomes
-from skep.controller.repository.revisions import as_begun, fields, is_paused_by_user
+from skep.controller.state.revisions import as_begun, fields, is_paused_by_user
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
 from skep.model.remarks import as_notes

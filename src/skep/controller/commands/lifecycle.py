@@ -13,10 +13,10 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.commands.writer import SpecWriter
 from skep.controller.kinds.handler import KindHandler, Update
 from skep.controller.operations.logs.previous import PreviousLogs
-from skep.controller.repository.revisions import attribution, paused_by
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import workload_key
 from skep.controller.runs.runs import Runs
+from skep.controller.state.revisions import attribution, paused_by
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import workload_key
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
@@ -32,7 +32,7 @@ from skep.model.stacks.risks import Road
 from skep.model.state import Life, Record
 from skep.model.views.views import Caller, ChangeView, EffectView, KeyView, PlanView
 from skep.planner.explain.messages import pace, pace_on_engines
-from skep.planner.holds.notes import ReleaseBlackout, find_blackout, outage_note, wait_note
+from skep.planner.held_requests.notes import ReleaseBlackout, find_blackout, outage_note, wait_note
 from skep.planner.members import is_current
 from skep.planner.planner import CONTAINER
 from skep.planner.render.anonymous_volumes import are_used

@@ -10,9 +10,9 @@ from skep.controller.admission.volume_checks import with_notes
 from skep.controller.kinds.handler import Update
 from skep.controller.loop.observations import Observations
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution, changes, fields, stop_notes
-from skep.controller.repository.specs import Author, OtherGenerationError, SpecCatalog, require_generation
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import attribution, changes, fields, stop_notes
+from skep.controller.state.specs import Author, OtherGenerationError, SpecCatalog, require_generation
 from skep.model.errors import ConflictError, RefusedError
 from skep.model.phrases import SPEC_ACCEPTED
 from skep.model.remarks import as_notes

@@ -12,10 +12,10 @@ from skep.controller.clusters.registry_lookups import RegistryLookups
 from skep.controller.disks.gauge import DiskGauge
 from skep.controller.disks.sweeps import ImageSweeper, Scope, Site
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.revisions import attribution
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.revisions import attribution
 from skep.model.disks.cleaning import CleaningView, ImageView, NodeCleaningView
 from skep.model.disks.disks import DiskUse, NodeDisks
 from skep.model.disks.memory_kills import ClusterKills

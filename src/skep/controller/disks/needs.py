@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import policy_of, rollback_target
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import policy_of, rollback_target
 from skep.model.builds.builds import is_build
 from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.model.disks.cleaning import Keep, NeededImage

@@ -15,7 +15,7 @@ from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import unplaced
 from skep.controller.disks.needs import StoredNeeds
 from skep.controller.operations.node_engines import NodeEngines
-from skep.controller.repository.sets import StackTransferRecords
+from skep.controller.state.stack_transfers import StackTransferRecords
 from skep.controller.status.replica_views import names_of
 from skep.model.builds.builds import is_build
 from skep.model.disks.cleaning import HeldImage, ImageView, Keep, NeededImage

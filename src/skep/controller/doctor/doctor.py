@@ -17,7 +17,6 @@ from skep.model.doctor.doctor import Check, Checkup, Finding
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import WorkloadSpec
 from skep.model.stack_backups.gaps import Gap, GapKind
-from skep.planner.backups.records import old_copies_by_node
 from skep.planner.doctor import output, requests, subnets
 from skep.planner.doctor.domain_checks import domain_findings
 from skep.planner.doctor.firewall_checks import with_firewalls
@@ -31,6 +30,7 @@ from skep.planner.doctor.proxy_lines import proxy_suggestions
 from skep.planner.doctor.public_traffic import traffic_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.stacks.samples import sample_findings
+from skep.planner.volume_backups.records import old_copies_by_node
 from skep.planner.volumes.sites import SwarmData, sites
 from skep.ports import Clock
 

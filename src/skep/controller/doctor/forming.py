@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.spec import Kind
 from skep.ports import Clock
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.doctor.doctor import CheckupRecord
 from skep.model.views.overview import ProblemView
 from skep.planner.doctor.problems import problems

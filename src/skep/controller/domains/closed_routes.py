@@ -11,8 +11,8 @@ from skep.controller.domains.proxies import Proxies
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
 from skep.model.docker.engine import Service
 from skep.model.domains.held_requests import closed_carrier
 from skep.model.errors import NotFoundError

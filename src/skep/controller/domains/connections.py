@@ -1,4 +1,4 @@
-"""Lets the proxies of a service try to connect to it. `planner/urls/connections.py` says why."""
+"""Lets the proxies of a service try to connect to it. `planner/domains/connections.py` says why."""
 
 import asyncio
 from dataclasses import dataclass
@@ -7,8 +7,8 @@ from skep.controller.domains.proxies import Proxies
 from skep.controller.operations.node_engines import NodeEngines, task_replica
 from skep.controller.operations.outputs import output_of
 from skep.model.errors import SkepError, StaleTermError
-from skep.planner.urls.connections import connect_command, has_connected
-from skep.planner.urls.proxies import Proxy, proxies_of
+from skep.planner.domains.connections import connect_command, has_connected
+from skep.planner.domains.proxies import Proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
 from skep.system.logs import log
 

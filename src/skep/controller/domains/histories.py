@@ -2,7 +2,7 @@
 
 A history is written only when it changes. One small *checkpoint* for all domains says until when they were watched.
 A killed leader cannot store its end, so the next one counts the time since the checkpoint as unknown.
-`planner/urls/history.py` has the rules.
+`planner/domains/history.py` has the rules.
 """
 
 import math
@@ -12,20 +12,19 @@ from dataclasses import replace
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.state.volume_transfers import TransferRecords
 from skep.model.domains.domain_history import Annotation, DomainHistory, DomainHistoryView, HistoryCheckpoint
 from skep.model.domains.held_requests import HoldEnd
 from skep.model.domains.requests import RequestsView
 from skep.model.domains.urls import UrlView
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.planner.render.stack_service import origin_of
-from skep.planner.urls.annotations import of_backups, of_releases
-from skep.planner.urls.disruptions import may_need
-from skep.planner.urls.history import (
+from skep.planner.domains.annotations import of_backups, of_releases
+from skep.planner.domains.disruptions import may_need
+from skep.planner.domains.history import (
     KEPT_S,
     VALID_S,
     Recording,
@@ -37,8 +36,9 @@ from skep.planner.urls.history import (
     with_hold_end,
     with_probe,
 )
-from skep.planner.urls.targets import targets_of
-from skep.planner.urls.watch import INTERVAL_S, Watch
+from skep.planner.domains.targets import targets_of
+from skep.planner.domains.watch import INTERVAL_S, Watch
+from skep.planner.render.stack_service import origin_of
 from skep.ports import Clock
 from skep.store.documents import DOMAIN_CHECKPOINT_PATH, DOMAIN_HISTORIES_PATH, spec_of
 

@@ -11,8 +11,8 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.model.domains.held_requests import is_carrier
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.logs.logs import LogOptions
-from skep.planner.urls.certificates import FailedOrder, failed_order
-from skep.planner.urls.proxies import Proxy, has_domain, is_proxy, proxies_of
+from skep.planner.domains.certificates import FailedOrder, failed_order
+from skep.planner.domains.proxies import Proxy, has_domain, is_proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, StreamsLogs, can
 from skep.system.logs import log

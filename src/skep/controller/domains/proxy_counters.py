@@ -9,6 +9,7 @@ from skep.controller.operations.node_engines import NodeEngines, task_replica
 from skep.controller.operations.outputs import output_of
 from skep.model.docker.engine import Task
 from skep.model.errors import SkepError, StaleTermError
+from skep.planner.domains.proxies import Proxy, proxies_of
 from skep.planner.requests.counters import (
     COUNTERS_COMMAND,
     Counters,
@@ -19,7 +20,6 @@ from skep.planner.requests.counters import (
     reloads_in,
 )
 from skep.planner.requests.reports import NO_COUNTERS, NO_PROXY, NOT_YET, REPLACED
-from skep.planner.urls.proxies import Proxy, proxies_of
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock
 from skep.system.logs import log

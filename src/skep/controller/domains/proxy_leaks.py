@@ -1,11 +1,11 @@
 """Reports each proxy whose file lacks a line that closes a leak."""
 
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.spec import Key, Kind, StackSpec
-from skep.planner.urls.proxies import is_proxy_spec
-from skep.planner.urls.proxy_leaks import leak_problems
+from skep.planner.domains.proxies import is_proxy_spec
+from skep.planner.domains.proxy_leaks import leak_problems
 from skep.store.documents import SpecDocument
 
 PROXY_LEAKS = "the files of proxies"

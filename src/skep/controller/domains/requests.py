@@ -11,9 +11,9 @@ from skep.controller.domains.proxies import Proxies
 from skep.controller.domains.proxy_counters import ProxyCounters, SwarmReading
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.domains.domains import domain_at, router_mark
 from skep.model.domains.held_requests import HoldEnd
@@ -22,12 +22,12 @@ from skep.model.domains.requests import RequestFailure, RequestsView, RequestTot
 from skep.model.domains.routers import routers_of
 from skep.model.domains.urls import RoutedResponse, UrlState, UrlView
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.planner.domains.annotations import of_releases
+from skep.planner.domains.watch import Watch
 from skep.planner.render.stack_service import origin_of
 from skep.planner.requests.counters import NO_REQUESTS, Counts, of_domain, through
 from skep.planner.requests.reports import release_before, request_problem, requests_view
 from skep.planner.requests.traffic import MINUTE_S, Minute, Traffic, down_since, is_down, is_outage, judge, with_minute
-from skep.planner.urls.annotations import of_releases
-from skep.planner.urls.watch import Watch
 from skep.ports import Clock
 from skep.store.documents import REQUEST_FAILURES_PATH
 

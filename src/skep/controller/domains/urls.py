@@ -1,7 +1,7 @@
 """Probes the domains and URLs of services: regularly, and on demand for clients that wait and for rounds.
 
 A probe asks for each domain of a service through DNS, and through each proxy by its node's address.
-`planner/urls/` decides what the replies mean.
+`planner/domains/` decides what the replies mean.
 """
 
 import asyncio
@@ -15,10 +15,10 @@ from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.listeners import Listeners
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.status import Status
 from skep.controller.status.views import has_ready_replica, has_stopping_replica
 from skep.model.domains.held_requests import HoldEnd
@@ -34,13 +34,12 @@ from skep.model.domains.urls import (
 )
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views.views import KeyView
-from skep.planner.render.stack_service import origin_of
-from skep.planner.urls.connections import containers_name, may_be_middlewares, without_listener
-from skep.planner.urls.disruptions import Disruptions, disruptions, may_need, outage_of
-from skep.planner.urls.proxies import Proxy
-from skep.planner.urls.reports import Watched, url_problems, url_view, without_answers
-from skep.planner.urls.targets import ProxyReply, Result, Target, targets_of, uncertified
-from skep.planner.urls.watch import (
+from skep.planner.domains.connections import containers_name, may_be_middlewares, without_listener
+from skep.planner.domains.disruptions import Disruptions, disruptions, may_need, outage_of
+from skep.planner.domains.proxies import Proxy
+from skep.planner.domains.reports import Watched, url_problems, url_view, without_answers
+from skep.planner.domains.targets import ProxyReply, Result, Target, targets_of, uncertified
+from skep.planner.domains.watch import (
     INTERVAL_S,
     PROXY_LAG_S,
     RELEASE_S,
@@ -51,6 +50,7 @@ from skep.planner.urls.watch import (
     labels_digest,
     stopped,
 )
+from skep.planner.render.stack_service import origin_of
 from skep.ports import Clock, UrlProbes
 from skep.store.documents import URLS_PATH, SpecDocument, spec_of
 from skep.system.logs import log

@@ -4,8 +4,8 @@ from skep.controller.builds.archives import BuildArchives
 from skep.controller.builds.backups import BuildBackups
 from skep.controller.builds.keeper import BuildKeeper
 from skep.controller.builds.loader import BuildLoader
-from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
+from skep.controller.features.volume_backups import BackupFeature
 from skep.controller.loop.supervisor import Supervisor
 
 
@@ -18,7 +18,7 @@ class BuildFeature(Feature):
         self._keeper = BuildKeeper(core.builds, BuildLoader(core.builds, archives), core.publish)
         own_address = core.options.installed.address if core.options.installed else ""
         self.backups = BuildBackups(
-            core.builds, archives, core.pause, core.maintenance_holds.of_backup, core.publish, own_address
+            core.builds, archives, core.pause, core.maintenance_blocks.of_backup, core.publish, own_address
         )
 
     async def begin(self, *, is_restored: bool) -> None:

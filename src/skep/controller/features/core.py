@@ -5,8 +5,6 @@ from typing import Protocol
 
 from skep.controller.automation.run_schedules import RunSchedules
 from skep.controller.automation.scheduler import Scheduler, Schedules
-from skep.controller.backups.guard import hold_of_run
-from skep.controller.backups.marks import Marks
 from skep.controller.builds.builds import BuildParts, Builds
 from skep.controller.clusters.identities import Identities
 from skep.controller.clusters.topology import Topology
@@ -21,7 +19,7 @@ from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import MaintenanceHolds
+from skep.controller.maintenance.blocks import MaintenanceBlocks
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.node_facts.database_images import DatabaseImages
 from skep.controller.node_facts.facts import NodeFacts
@@ -35,21 +33,21 @@ from skep.controller.operations.logs.previous import PreviousLogs
 from skep.controller.operations.logs.run_logs import RunLogs
 from skep.controller.operations.logs.stream import WorkloadLogs
 from skep.controller.operations.node_engines import NodeEngines, Replicas
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.restic_repositories import ResticRepositories
-from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.copies import JobBuilder
 from skep.controller.runs.helper_image import HelperImage
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import RUNS
 from skep.controller.runs.runs import Runs
-from skep.controller.sets.undone_jobs import UndoneJobs
+from skep.controller.stack_backups.undone_jobs import UndoneJobs
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.restic_repositories import ResticRepositories
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.state.unsaved import UnsavedRecords
 from skep.controller.status.overview.monitor import OVERVIEW
 from skep.controller.status.overview.readers import Sources
 from skep.controller.status.schedule_views import ScheduleViews
@@ -59,6 +57,8 @@ from skep.controller.unsaved.finds import Finds
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.controller.unsaved.search import FileSearch
 from skep.controller.unsaved.sources import FillSources
+from skep.controller.volume_backups.guard import block_of_run
+from skep.controller.volume_backups.marks import Marks
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_images import GroupImages
@@ -167,7 +167,7 @@ class Core(Feature):
         self.repositories = ResticRepositories(self.store, options.repositories, is_installed=bool(options.installed))
         self.jobs = Jobs(clusters, static, name)
         self.marks = Marks(self.pins, self.jobs, clock, has_repositories=bool(options.repositories))
-        hold = partial(hold_of_run, self.marks, catalog)
+        hold = partial(block_of_run, self.marks, catalog)
         self.runs = Runs(self.run_records, copies, self.jobs, hold, self.event_log, self.supervisor)
         probes = Probes(self.store, self.jobs, self.supervisor, clock)
         self.node_facts = NodeFacts(self.jobs, probes, self.group_images, self.helper_image, clock, options.encrypts)
@@ -198,8 +198,8 @@ class Core(Feature):
         )
         self.publish = self.status.monitor.set_problems
         self.maintenance_records = MaintenanceRecords(self.store, self.event_log)
-        holds = MaintenanceHolds(self.maintenance_records, clock)
-        self.maintenance_holds = holds
+        holds = MaintenanceBlocks(self.maintenance_records, clock)
+        self.maintenance_blocks = holds
         self._scheduler = self.scheduler(RunSchedules(catalog, self.runs, self.status, holds, clock))
         self.replicas = Replicas(catalog, clusters, self.observations)
         self._build_logs(world, options)

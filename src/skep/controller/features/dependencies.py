@@ -22,7 +22,7 @@ from skep.model.restic.restic import HELPER_IMAGE, Repository
 from skep.model.source.source import SourceOptions
 from skep.model.state import Limits
 from skep.model.views.views import Info
-from skep.planner.draft import BURST_MAX
+from skep.planner.plan_builder import BURST_MAX
 from skep.ports import (
     Clock,
     Engines,

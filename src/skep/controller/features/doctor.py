@@ -11,9 +11,9 @@ from skep.controller.doctor.forming import Forming
 from skep.controller.doctor.forwarding_watch import ForwardingWatch
 from skep.controller.doctor.join_tests import JoinTests
 from skep.controller.doctor.records import CheckupRecords
-from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.installation import InstallationFeature
+from skep.controller.features.volume_backups import BackupFeature
 from skep.controller.loop.supervisor import Supervisor
 
 

@@ -1,7 +1,7 @@
 """Builds the parts that take requests about nodes and volumes."""
 
-from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
+from skep.controller.features.volume_backups import BackupFeature
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.data_drains import DataDrains
 from skep.controller.operations.drain_queue import DrainQueue

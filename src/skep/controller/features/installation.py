@@ -2,16 +2,16 @@
 
 from dataclasses import replace
 
-from skep.controller.features.backups import BackupFeature
 from skep.controller.features.core import Core, Feature
-from skep.controller.features.sets import SetFeature
+from skep.controller.features.stack_backups import SetFeature
+from skep.controller.features.volume_backups import BackupFeature
 from skep.controller.installation.firewalls import FIREWALLS, Firewalls
 from skep.controller.installation.rebuild import Rebuilds
 from skep.controller.installation.rebuild_gate import RebuildGate
 from skep.controller.installation.repositories import RepositoryDeliveries
 from skep.controller.installation.servers import SERVERS, InstalledServers
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.documents import Documents
+from skep.controller.state.documents import Documents
 from skep.model.installation.installed import ExpectedServers, Installed
 from skep.model.installation.rebuild import Rebuild
 from skep.store.documents import REBUILDS_PATH, SOURCES_PATH

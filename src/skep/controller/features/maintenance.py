@@ -26,7 +26,7 @@ class MaintenanceFeature(Feature):
             world.host_control,
             drains.queue,
             core.pins.transfers,
-            core.maintenance_holds,
+            core.maintenance_blocks,
             GroupReadiness(core.topology, core.observations, clock),
             core.drain_scope,
             core.node_facts,

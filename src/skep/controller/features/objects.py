@@ -12,8 +12,6 @@ from skep.controller.admission.subnet_checks import SubnetChecks
 from skep.controller.admission.swarm_safety import SafetyCheck
 from skep.controller.admission.validation import ClusterKinds, Validator
 from skep.controller.admission.volume_checks import VolumeChecks
-from skep.controller.backups.guard import TransferGuard
-from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.commands.clusters import ClusterCommands
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
@@ -42,6 +40,8 @@ from skep.controller.stacks.objects import StackObjects
 from skep.controller.stacks.service_changes import ServiceChanges
 from skep.controller.stacks.survey import Surveyor
 from skep.controller.stacks.usual_backups import UsualBackups
+from skep.controller.volume_backups.guard import TransferGuard
+from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.controller.workloads.backend import WorkloadBackend
 from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.backend import ContainerBackend
@@ -51,8 +51,8 @@ from skep.controller.workloads.swarm.backend import ServiceBackend
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.failing_checks import FailingChecks
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
+from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
-from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
 from skep.model.spec import Key, Kind
 

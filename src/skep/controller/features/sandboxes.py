@@ -3,7 +3,7 @@
 from skep.controller.features.core import Core
 from skep.controller.features.drains import DrainFeature
 from skep.controller.features.objects import Objects
-from skep.controller.features.sets import SetFeature
+from skep.controller.features.stack_backups import SetFeature
 from skep.controller.sandboxes.removal import SandboxRemoval
 from skep.controller.sandboxes.rescues import Rescues
 

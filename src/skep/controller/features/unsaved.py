@@ -6,7 +6,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.unsaved.fills import Fills
 from skep.controller.unsaved.keeper import Keeper
 from skep.controller.unsaved.watch import UnsavedWatch
-from skep.controller.workloads.swarm.request_holds import RequestHolds
+from skep.controller.workloads.swarm.held_requests import RequestHolds
 
 
 class UnsavedFeature(Feature):

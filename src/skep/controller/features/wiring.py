@@ -8,12 +8,12 @@ callback, with a default that does nothing. Only `_connect` sets such attributes
 from dataclasses import dataclass
 
 from skep.controller.features.alerts import AlertFeature
-from skep.controller.features.backups import BackupFeature
 from skep.controller.features.builds import BuildFeature
 from skep.controller.features.charts import ChartFeature
 from skep.controller.features.core import Core, Feature
 from skep.controller.features.dependencies import Dependencies, Options
 from skep.controller.features.doctor import DoctorFeature
+from skep.controller.features.domains import UrlFeature
 from skep.controller.features.drains import DrainFeature
 from skep.controller.features.exposure import ExposureFeature
 from skep.controller.features.installation import InstallationFeature
@@ -21,10 +21,10 @@ from skep.controller.features.maintenance import MaintenanceFeature
 from skep.controller.features.objects import Objects
 from skep.controller.features.pause import PauseFeature
 from skep.controller.features.sandboxes import Sandboxes
-from skep.controller.features.sets import SetFeature
 from skep.controller.features.source import SourceFeature
+from skep.controller.features.stack_backups import SetFeature
 from skep.controller.features.unsaved import UnsavedFeature
-from skep.controller.features.urls import UrlFeature
+from skep.controller.features.volume_backups import BackupFeature
 from skep.controller.source.observation import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
@@ -133,7 +133,7 @@ def _connect(features: Features) -> None:
     _connect_data(features)
     _connect_deploy_gates(features)
     _connect_trials(features)
-    _connect_holds(features)
+    _connect_held_requests(features)
     _connect_status(features)
 
 
@@ -191,7 +191,7 @@ def _connect_trials(features: Features) -> None:
     urls.on_probe.append(lambda view, _: features.objects.trials.note_probe(view.service))
 
 
-def _connect_holds(features: Features) -> None:
+def _connect_held_requests(features: Features) -> None:
     """Let probes and counts tell a gap in which visitors wait from an outage."""
     is_holding = features.urls.holds.is_holding
     features.urls.urls.is_holding = is_holding
@@ -210,7 +210,7 @@ def _connect_status(features: Features) -> None:
     status.monitor.backups_of = features.backups.of_cluster
     # An application that crashes while a round has stopped its database needs nobody.
     status.monitor.excuse = features.maintenance.problems.excuse
-    core.observations.expects_crashes = core.maintenance_holds.expects_crashes
+    core.observations.expects_crashes = core.maintenance_blocks.expects_crashes
     # A background task that fails only because of a known outage is no problem of its own.
     core.supervisor.has_outage = features.alerts.has_outage
     if features.charts.is_on:

@@ -16,7 +16,7 @@ from skep.controller.clusters.topology import Place, Topology, removed_first, wh
 from skep.controller.groups.homes import GroupHomes, Hold
 from skep.controller.groups.machine_reach import MachineReach
 from skep.controller.loop.backend import DrainScope, Resolved, UnavailableActuator
-from skep.controller.repository.revisions import apply_pause, as_settled
+from skep.controller.state.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
@@ -38,7 +38,7 @@ from skep.model.state import (
 )
 from skep.model.swarm.nodes import MachineNode, is_node_label
 from skep.node_drain import NodeDrain
-from skep.planner.draft import BURST_MAX
+from skep.planner.plan_builder import BURST_MAX
 from skep.ports import (
     Advance,
     Bootable,

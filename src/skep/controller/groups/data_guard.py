@@ -26,8 +26,8 @@ from skep.model.volume_backups.transfers import Reservation
 from skep.model.volumes.copy_marks import marks_on
 from skep.model.volumes.volumes import Pin, VolumeState, volumes_on
 from skep.node_drain import NodeDrain
-from skep.planner.backups.marks import needs_fallback, released
-from skep.planner.backups.old_copies import can_still_be_saved
+from skep.planner.volume_backups.marks import needs_fallback, released
+from skep.planner.volume_backups.old_copies import can_still_be_saved
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Actuator, Advance, Clock, Engine
 from skep.store.documents import SpecDocument

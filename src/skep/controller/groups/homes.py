@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Place, Topology
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.leadership import Home, Host
 from skep.model.phrases import LIVES_ELSEWHERE

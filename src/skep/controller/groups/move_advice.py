@@ -12,9 +12,9 @@ from skep.controller.volume_pins import Pins
 from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key
 from skep.model.state import Desired, Ledger, Member, MoveAdvice, Observed
-from skep.planner.backups.targets import after_move, movable, name_of, targets
-from skep.planner.data_holds import holds_data
+from skep.planner.data_blocks import holds_data
 from skep.planner.planner import departing_members
+from skep.planner.volume_backups.targets import after_move, movable, name_of, targets
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
 
 

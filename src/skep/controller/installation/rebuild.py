@@ -8,17 +8,17 @@ import asyncio
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.backups.marks import Marks
-from skep.controller.backups.restic_jobs import ResticJobs
 from skep.controller.builds.builds import Builds
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.installation.rebuild_builds import BuildFinder
 from skep.controller.installation.rebuild_search import RebuildSearch, RecordedImages
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, policy_of, stack_of
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.state.documents import Documents
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, policy_of, stack_of
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.state.stack_workloads import workloads_of
+from skep.controller.volume_backups.marks import Marks
+from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.controller.volume_pins import Pins
 from skep.model.errors import RefusedError
 from skep.model.installation.rebuild import Fill, Rebuild, RebuildBuildsView, RebuildImages, RebuildRequest, RebuildView
@@ -32,9 +32,9 @@ from skep.planner.installation import rebuild as plans
 from skep.planner.installation import rebuild_stacks, rebuild_text
 from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.gaps import ClusterContents, gaps
-from skep.planner.sets.newest import newest_data, other_images_advice
-from skep.planner.sets.usual_policy import Surroundings, on_new_swarm, with_policy
+from skep.planner.stack_backups.gaps import ClusterContents, gaps
+from skep.planner.stack_backups.newest import newest_data, other_images_advice
+from skep.planner.stack_backups.usual_policy import Surroundings, on_new_swarm, with_policy
 from skep.planner.volumes.sites import pin_to
 from skep.ports import Clock
 

@@ -6,17 +6,17 @@ The client puts them into its stacks. `rebuild.py` then treats them as the folde
 from dataclasses import dataclass, field
 
 from skep.controller.installation.rebuild_search import RebuildSearch
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy
 from skep.model.builds.build_record import Records
 from skep.model.builds.stack_records import NamedRecord, by_name, named
 from skep.model.errors import RefusedError
 from skep.model.installation.rebuild import RebuildBuildsView, RebuildRequest
 from skep.model.restic.restic import JobFailure
 from skep.model.spec import StackSpec
-from skep.planner.backups.saved_builds import builds_of_backups
-from skep.planner.backups.saved_releases import last_release, release_lines, releases_of
 from skep.planner.installation.rebuild_stacks import BUILD_INSTEAD
+from skep.planner.volume_backups.saved_builds import builds_of_backups
+from skep.planner.volume_backups.saved_releases import last_release, release_lines, releases_of
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,13 +8,13 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
-from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, is_deploy_open, since_deletion, stack_of
-from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stack_backups.transfers import StackTransfers
+from skep.controller.state.documents import Documents
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, is_deploy_open, since_deletion, stack_of
+from skep.controller.state.stack_workloads import OwnedWorkloads, wanted_workloads
+from skep.controller.volume_backups.transfers import Transfers
 from skep.controller.volume_pins import Pins
 from skep.model.docker.images import same_image
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError

@@ -6,12 +6,12 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.searches import SEARCH_S
 from skep.controller.builds.builds import Builds
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.repository.image_digests import answer_of
 from skep.controller.stacks.images import CHECK_S
+from skep.controller.state.image_digests import answer_of
+from skep.controller.volume_backups.restic_jobs import ResticJobs
+from skep.controller.volume_backups.searches import SEARCH_S
 from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import Node, PinnedImage
 from skep.model.docker.lookups import LookupFailure, RegistryError
@@ -20,22 +20,22 @@ from skep.model.restic.backup_sets import BackupSet
 from skep.model.restic.restic import Cause, JobFailure, Listing, ListSnapshots
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.state import ServiceImage
-from skep.planner.backups.records import old_copies_by_node
-from skep.planner.backups.saved_builds import loadable
 from skep.planner.builds import builds_in
 from skep.planner.installation import rebuild as plans
 from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.installation.rebuild_stacks import BUILD_INSTEAD
 from skep.planner.render.constraints import is_open
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.serving import serving
-from skep.planner.sets.usual_policy import (
+from skep.planner.stack_backups.serving import serving
+from skep.planner.stack_backups.usual_policy import (
     Surroundings,
     implied_policy,
     last_backup_s,
     possible_repositories,
     with_policy,
 )
+from skep.planner.volume_backups.records import old_copies_by_node
+from skep.planner.volume_backups.saved_builds import loadable
 from skep.planner.volumes.pins import linked
 
 

@@ -1,7 +1,7 @@
 """Turns the secrets of repositories into secrets of the Swarm, and lets jobs use them once they have opened it.
 
 A secret's name has a keyed hash of its content. One write switches a repository's address and all its secrets, so a
-delivery that ends at any point leaves the previous ones in effect. `planner/backups/new_secrets.py` decides.
+delivery that ends at any point leaves the previous ones in effect. `planner/volume_backups/new_secrets.py` decides.
 """
 
 import asyncio
@@ -10,13 +10,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 
-from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.backups.searches import SEARCH_S
-from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.restic_repositories import ResticRepositories
-from skep.controller.repository.sets import StackTransferRecords
 from skep.controller.runs.jobs import Jobs
+from skep.controller.state.events import EventLog
+from skep.controller.state.restic_repositories import ResticRepositories
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.state.volume_transfers import TransferRecords
+from skep.controller.volume_backups.restic_jobs import ResticJobs
+from skep.controller.volume_backups.searches import SEARCH_S
 from skep.model.errors import ConflictError, RefusedError, RejectedError
 from skep.model.installation.installed import (
     SECRET_LABEL,
@@ -38,11 +38,11 @@ from skep.model.restic.restic import (
     Repository,
 )
 from skep.model.stacks.stack_objects import ClusterObject
-from skep.planner.backups import job_keys
-from skep.planner.backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
-from skep.planner.backups.problems import REPOSITORY
-from skep.planner.backups.reports import noun_and_name
 from skep.planner.render.service_spec import CONTROLLER_LABEL
+from skep.planner.volume_backups import job_keys
+from skep.planner.volume_backups.new_secrets import change_of, deciding_node, is_absent, is_moved, left_behind
+from skep.planner.volume_backups.problems import REPOSITORY
+from skep.planner.volume_backups.reports import noun_and_name
 from skep.ports import Clock, Secrets
 
 TRANSFERS_S = 120.0

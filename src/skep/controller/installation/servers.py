@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from skep.controller.loop.alarm import Alarm
 from skep.controller.maintenance.records import MaintenanceRecords
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
 from skep.controller.status.overview.monitor import Monitor
 from skep.model.defaults import NEW_DEFAULTS, SWITCH_COMMAND
 from skep.model.installation.installed import ExpectedServers, Installed, ServerReply

@@ -8,7 +8,7 @@ from skep.controller.admission.preview import Worlds
 from skep.controller.admission.volume_checks import DataRequest
 from skep.controller.loop.reconciler import Actions
 from skep.controller.loop.worker import KeyReconciler
-from skep.controller.repository.records import RecordRepository
+from skep.controller.state.records import RecordRepository
 from skep.model.errors import Fault
 from skep.model.remarks import Remark
 from skep.model.spec import Key, Spec

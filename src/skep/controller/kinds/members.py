@@ -13,16 +13,16 @@ from skep.controller.loop.late_calls import LateCalls
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import Actions, Reconciler
 from skep.controller.operations.nodes import Nodes
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.revisions import (
+from skep.controller.state.events import EventLog
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.revisions import (
     complete_generations,
     is_paused_by_user,
     revision_to,
     sized_like,
     with_current_policies,
 )
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import after_losses, described, key_view, with_error
 from skep.model.errors import Fault
@@ -31,8 +31,8 @@ from skep.model.remarks import Remark, as_notes
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.model.views.views import ApplyOptions, ChangeView, KeyView, PlanView
-from skep.planner.backups.rollbacks import kept_policy_notes
 from skep.planner.stacks.risks import Judgement
+from skep.planner.volume_backups.rollbacks import kept_policy_notes
 from skep.ports import Clock
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of

@@ -10,12 +10,7 @@ from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, KindHandle
 from skep.controller.kinds.members import KindParts
 from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
-from skep.controller.repository.leader_store import STARTING
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.sandboxes import owns_volumes, sandbox_of
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.stack_history import current_deploy, retried, rollback_target, rotated_objects
-from skep.controller.sets.undone_jobs import UndoneJobs
+from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import IsClosed
 from skep.controller.stacks.images import StackImages
@@ -26,6 +21,11 @@ from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.usual_backups import UsualBackups
+from skep.controller.state.leader_store import STARTING
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.sandboxes import owns_volumes, sandbox_of
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError

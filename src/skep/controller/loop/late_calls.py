@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 
-from skep.controller.repository.records import RecordRepository
+from skep.controller.state.records import RecordRepository
 from skep.model.errors import UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind

@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 from skep.controller.loop.reconciler import Drains, LastReconcile, Reconciler
 from skep.controller.loop.wakeups import Wakeups
-from skep.controller.repository.leader_store import STARTING
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.controller.state.leader_store import STARTING
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import NoteKind
 from skep.model.spec import Key, Kind

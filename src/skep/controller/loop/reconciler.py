@@ -22,13 +22,13 @@ from weakref import WeakValueDictionary
 from skep.controller.loop import cohorts
 from skep.controller.loop.backend import Backend, DrainScope, Resolved
 from skep.controller.loop.tasks import start_task
-from skep.controller.repository import ledger as ledgers
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.image_digests import has_tag_moved
-from skep.controller.repository.ledger import Observation, Outcome
-from skep.controller.repository.outside_texts import hidden_in, observe
-from skep.controller.repository.records import RecordRepository, at_rest
-from skep.controller.repository.revisions import (
+from skep.controller.state import ledger as ledgers
+from skep.controller.state.events import EventLog
+from skep.controller.state.image_digests import has_tag_moved
+from skep.controller.state.ledger import Observation, Outcome
+from skep.controller.state.outside_texts import hidden_in, observe
+from skep.controller.state.records import RecordRepository, at_rest
+from skep.controller.state.revisions import (
     as_settled,
     begin,
     is_automatic,
@@ -36,7 +36,7 @@ from skep.controller.repository.revisions import (
     with_complete,
     with_failed,
 )
-from skep.controller.repository.specs import Author, SpecCatalog, next_document
+from skep.controller.state.specs import Author, SpecCatalog, next_document
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
 from skep.model.maintenance import Turn
 from skep.model.phrases import CREATING_MEMBERS, REMOVING_MEMBERS, UNDONE
@@ -44,7 +44,7 @@ from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.crashes import count_crashes, crash_conditions
-from skep.planner.data_holds import without_advice
+from skep.planner.data_blocks import without_advice
 from skep.planner.explain.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.explain.messages import HALTED, STOPPED, STOPPING, events_between, explain_action
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
@@ -404,7 +404,7 @@ class Reconciler:
         differs = await self._differs_from_backup(document, desired, observed, settled.ledger)
         if differs:
             applied_as = Key(Kind.STACK, document.owner.stack) if document.owner else key
-            desired = replace(desired, hold=backup_hold(applied_as))
+            desired = replace(desired, hold=backup_block(applied_as))
         failed = not differs and why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._event_log.flush()
@@ -448,7 +448,7 @@ class Reconciler:
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
-        _log_hold(self._seen.get(key), desired, resolved.refusal)
+        _log_block(self._seen.get(key), desired, resolved.refusal)
         self._seen[key] = self._last_reconcile(resolved, state, plan)
         self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
         _log_counts(desired, observed, settled.ledger, plan)
@@ -667,7 +667,7 @@ class Reconciler:
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())
 
 
-def _log_hold(before: LastReconcile | None, desired: Desired, refusal: str) -> None:
+def _log_block(before: LastReconcile | None, desired: Desired, refusal: str) -> None:
     """Log a new reason to hold an object. A hold has no event, because most end by themselves."""
     if desired.hold and (before is None or before.desired.hold != desired.hold):
         write = log.warning if refusal else log.info
@@ -705,7 +705,7 @@ def _may_revert(action: Action, desired: Desired) -> bool:
     return action.reason in OLDER_SPEC or action.host not in (None, HostChange.ADOPT)
 
 
-def backup_hold(key: Key) -> str:
+def backup_block(key: Key) -> str:
     """The message for an object that waits for the user after a restore."""
     return (
         f"the running {key.kind} differs from the restored backup and may be newer. Apply its current file again, or "

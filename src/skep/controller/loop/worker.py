@@ -16,7 +16,7 @@ from skep.controller.loop import cohorts
 from skep.controller.loop.reconciler import ReconcileResult
 from skep.controller.loop.tasks import start_task
 from skep.controller.loop.turnstile import Turnstile
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import BugError, SkepError, StaleTermError
 from skep.model.spec import Key, Kind
 from skep.ports import Clock

@@ -6,7 +6,7 @@ act: a change outside the store, such as a drain or a reboot. Each can be repeat
 hold: the reason why a scheduled job or backup waits for a round.
 
 `rounds.py` takes the requests, and stores a round through `records.py`. Read `driver.py` first: it gets the
-facts from `observation.py`, asks the planner, and stores the next state or performs an act. `holds.py` answers
+facts from `observation.py`, asks the planner, and stores the next state or performs an act. `blocks.py` answers
 the schedules of jobs and backups, and `problems.py` reports to the overview.
 
 A round's state is in the store, so a new leader continues it, also if the old one ran on the host that

@@ -10,13 +10,13 @@ from skep.controller.domains.urls import Urls
 from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.maintenance.holds import MaintenanceHolds
+from skep.controller.maintenance.blocks import MaintenanceBlocks
 from skep.controller.node_facts.facts import NodeFacts
 from skep.controller.operations.drain_queue import DrainQueue
 from skep.controller.operations.node_engines import NodeEngines
 from skep.controller.operations.nodes import LIST_S
-from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.volume_transfers import TransferRecords
 from skep.controller.workloads.swarm.group_readiness import Readiness
 from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node
 from skep.model.domains.held_requests import without_carriers
@@ -28,9 +28,9 @@ from skep.model.spec import Kind
 from skep.model.swarm.nodes import address_of, serves
 from skep.model.swarm.service_drain import is_updating
 from skep.node_drain import NodeDrain
-from skep.planner.backups.reports import subject_of
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.steps import RoundFacts, command_id, needs_urls, ports_to_try
+from skep.planner.volume_backups.reports import subject_of
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Engines, HostControl
 from skep.system.logs import log
@@ -56,7 +56,7 @@ class MaintenanceParts:
     host_control: HostControl | None
     queue: DrainQueue
     transfers: TransferRecords
-    holds: MaintenanceHolds
+    holds: MaintenanceBlocks
     groups: Readiness
     scope: Callable[[str], Awaitable[DrainScope]]
     node_facts: NodeFacts

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Mapping
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.maintenance import Maintenance, StoredRound
 from skep.planner.maintenance.reports import events_between, with_round
 from skep.store.documents import MAINTENANCE_PATH

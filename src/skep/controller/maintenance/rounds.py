@@ -9,8 +9,8 @@ from skep.controller.maintenance.driver import RoundDriver
 from skep.controller.maintenance.observation import MaintenanceParts, error_text
 from skep.controller.maintenance.records import MaintenanceRecords
 from skep.controller.operations.nodes import Nodes
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import attribution
 from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError
 from skep.model.hosts.hosts import EngineVersions

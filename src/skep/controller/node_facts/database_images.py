@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.image_digests import pinned
+from skep.controller.state.image_digests import pinned
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.databases.database_images import names_version, official_twin
 from skep.model.docker.engine import Node
@@ -20,8 +20,8 @@ from skep.model.errors import NotFoundError, NotReadyError, RefusedError, Reject
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Record
 from skep.model.volume_backups.transfers import TransferItem
-from skep.planner.backups.database_files import SavedFiles, database_of
-from skep.planner.backups.database_upgrades import (
+from skep.planner.volume_backups.database_files import SavedFiles, database_of
+from skep.planner.volume_backups.database_upgrades import (
     DatabaseImage,
     can_move,
 )

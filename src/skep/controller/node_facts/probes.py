@@ -12,8 +12,8 @@ from contextlib import asynccontextmanager, suppress
 
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.leader_store import LeaderStore
 from skep.controller.runs.jobs import JobDriver, Jobs
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.errors import ConflictError
 from skep.planner.render.service_spec import CONTROLLER_LABEL

@@ -11,17 +11,17 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.backups.transfers import Transfers
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import departing_nodes
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.operations.drain_queue import RETRY_S, DrainQueue
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.revisions import attribution
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.revisions import attribution
+from skep.controller.volume_backups.transfers import Transfers
 from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError
@@ -30,10 +30,10 @@ from skep.model.swarm.nodes import DataDrain, Drain, DrainMove, drain_of
 from skep.model.views.overview import ProblemView
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest, TransferState
 from skep.node_drain import POLL_S
-from skep.planner.backups.reports import subject_of
-from skep.planner.backups.targets import after_move, movable, targets
 from skep.planner.explain.drain_effects import harm
 from skep.planner.explain.problems import data_drain_problem
+from skep.planner.volume_backups.reports import subject_of
+from skep.planner.volume_backups.targets import after_move, movable, targets
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
 from skep.ports import Clock
 from skep.store.documents import DATA_DRAINS_PATH

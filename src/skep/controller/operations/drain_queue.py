@@ -18,8 +18,8 @@ from skep.controller.loop.backend import DrainScope
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import attribution
 from skep.controller.unsaved.finds import Finds
 from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import ALIVE_STATES, Node
@@ -39,10 +39,10 @@ from skep.model.swarm.service_drain import excluded_nodes
 from skep.model.views.views import DrainEffectView
 from skep.model.volumes.volumes import volumes_on
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, active_runs, pending_replicas, slots_to_move
-from skep.planner.backups.targets import after_move
 from skep.planner.explain.drain_effects import drain_effects, early_leavers, harm, losses, move_effects, transfer_effect
 from skep.planner.render.constraints import is_open
 from skep.planner.unsaved.reports import MountReport, with_files
+from skep.planner.volume_backups.targets import after_move
 from skep.planner.volumes.live_containers import live_containers
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock, Store

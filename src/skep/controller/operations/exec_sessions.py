@@ -6,7 +6,7 @@ The events never contain the command, its environment or an engine's message abo
 import random
 
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
-from skep.controller.repository.events import EventLog
+from skep.controller.state.events import EventLog
 from skep.controller.status.replica_views import short_duration
 from skep.model.docker.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError

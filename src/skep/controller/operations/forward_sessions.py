@@ -7,8 +7,8 @@ import random
 from collections.abc import Awaitable, Callable
 
 from skep.controller.operations.node_engines import NodeEngines, Replica, Replicas
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.events import EventLog
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.replica_views import short_duration
 from skep.model.databases.database_images import USUAL_PORTS, server_in
 from skep.model.errors import DisconnectedError, NotFoundError, NotReadyError, RefusedError, UnavailableError

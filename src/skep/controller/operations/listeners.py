@@ -1,4 +1,4 @@
-"""Reads at which addresses the replicas of a service listen. `planner/urls/listeners.py` judges them."""
+"""Reads at which addresses the replicas of a service listen. `planner/domains/listeners.py` judges them."""
 
 import asyncio
 from contextlib import suppress
@@ -10,7 +10,7 @@ from skep.controller.operations.outputs import output_of
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.spec import Key
 from skep.planner.doctor.subnets import subnets_of
-from skep.planner.urls.listeners import (
+from skep.planner.domains.listeners import (
     SOCKETS_COMMAND,
     Address,
     is_closed,
@@ -18,7 +18,7 @@ from skep.planner.urls.listeners import (
     listening_addresses,
     unreachable_text,
 )
-from skep.planner.urls.proxies import proxy_networks
+from skep.planner.domains.proxies import proxy_networks
 from skep.planner.volumes.sites import SwarmData
 from skep.ports import Clock
 from skep.system.logs import log

@@ -14,7 +14,7 @@ from skep.controller.groups.hosts.roster import Roster
 from skep.controller.groups.machine_reach import MachineReach
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.replica_views import names_of
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator

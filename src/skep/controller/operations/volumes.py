@@ -10,14 +10,14 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from dataclasses import replace
 from functools import partial
 
-from skep.controller.backups.cluster_volumes import TASK_LABEL, ClusterVolumes
-from skep.controller.backups.searches import BackupSearches
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
 from skep.controller.operations.nodes import LIST_S, Nodes
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.sets.gaps import GapFinder
+from skep.controller.stack_backups.gaps import GapFinder
+from skep.controller.state.events import EventLog
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.volume_backups.cluster_volumes import TASK_LABEL, ClusterVolumes
+from skep.controller.volume_backups.searches import BackupSearches
 from skep.controller.volume_pins import LOOK_S, Pins, change_mark, constrain
 from skep.model.app_jobs import OWNER_LABEL
 from skep.model.docker.engine import Container, Node
@@ -42,12 +42,12 @@ from skep.model.volumes.volumes import (
     is_local,
     kept_volumes,
 )
-from skep.planner.backups.marks import as_whole, last_writer
-from skep.planner.backups.plans import EngineVolumes, busy_refusal
-from skep.planner.backups.policy_checks import policy_text
-from skep.planner.backups.problems import failed_backups
-from skep.planner.backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
-from skep.planner.sets.problems import with_stack
+from skep.planner.stack_backups.problems import with_stack
+from skep.planner.volume_backups.marks import as_whole, last_writer
+from skep.planner.volume_backups.plans import EngineVolumes, busy_refusal
+from skep.planner.volume_backups.policy_checks import policy_text
+from skep.planner.volume_backups.problems import failed_backups
+from skep.planner.volume_backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import VolumeSurvey
 from skep.planner.volumes.pins import VolumePresence

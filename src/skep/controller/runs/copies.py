@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.released_builds import live_history, rolled_back_jobs
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.released_builds import live_history, rolled_back_jobs
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.containers.actuator import ContainerActuator, ContainerWorkload
 from skep.controller.workloads.swarm.actuator import ServiceActuator, service_named, without_drains
@@ -24,7 +24,7 @@ from skep.model.volumes.volumes import kept_volumes, local_volumes, pins_of, vol
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL, image_of
 from skep.planner.runs.copies import container_job, kept_entrypoint, service_job
 from skep.planner.runs.history import sharing_refusal
-from skep.planner.sets.undone_jobs import ROLLED_BACK_JOB
+from skep.planner.stack_backups.undone_jobs import ROLLED_BACK_JOB
 from skep.planner.volumes.sharing import shared_volumes
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, spec_of

@@ -6,8 +6,8 @@ leaves no tag on the node, so without the registry only the stored digest finds 
 
 from contextlib import suppress
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.docker.images import alias, is_of_tag
 from skep.model.docker.lookups import RegistryError
 from skep.model.errors import SkepError, StaleTermError

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.runs.runs import StoredRun, StoredRuns
 from skep.planner.runs.history import claimed_volumes
 from skep.store.documents import runs_path

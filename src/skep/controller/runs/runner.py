@@ -12,10 +12,10 @@ from enum import Enum, auto
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import MESSAGE_MAX, Supervisor
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
+from skep.controller.state.events import EventLog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import (
     NotFoundError,
     NotReadyError,

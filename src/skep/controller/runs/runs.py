@@ -6,12 +6,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import attribution
 from skep.controller.runs.copies import JobBuilder
 from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import Runner
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import attribution
 from skep.model.errors import NotFoundError, RefusedError, SkepError
 from skep.model.runs.runs import (
     JobPart,

@@ -4,5 +4,5 @@ A sandbox is an ordinary stack with a mark in its spec, so the parts below this 
 `rescues.py` stores a rescue, starts its restore, and holds its deploy until that has succeeded. `removal.py` deletes a
 removed sandbox's volumes.
 
-Problems, alerts, gaps and the ages of backups leave sandboxes out. They ask `repository/sandboxes.py`.
+Problems, alerts, gaps and the ages of backups leave sandboxes out. They ask `state/sandboxes.py`.
 """

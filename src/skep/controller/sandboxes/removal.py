@@ -5,17 +5,17 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.operations.volumes import Volumes
-from skep.controller.repository.sandboxes import owns_volumes, sandbox_of
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stack_backups.transfers import StackTransfers
+from skep.controller.state.sandboxes import owns_volumes, sandbox_of
+from skep.controller.state.stack_history import stack_of
 from skep.controller.volume_pins import Pins
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.sandboxes import SANDBOX_LABEL
 from skep.model.stack_backups.stack_transfers import StoredStackTransfers
 from skep.model.views.volume_views import VolumeRequest
 from skep.model.volume_backups.transfers import TransferState
-from skep.planner.backups.reports import subject_of
 from skep.planner.sandboxes.guards import named_volumes
+from skep.planner.volume_backups.reports import subject_of
 from skep.store.documents import SpecDocument, readable
 
 

@@ -3,13 +3,13 @@
 from dataclasses import dataclass, replace
 
 from skep.controller.commands.commands import Commands
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_jobs import is_job
-from skep.controller.repository.stack_workloads import OwnedWorkloads
-from skep.controller.sets.plans import StackTransferPlanner
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stack_backups.plans import StackTransferPlanner
+from skep.controller.stack_backups.transfers import StackTransfers
 from skep.controller.stacks.sandbox_checks import taken_volume_text, taken_volumes
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_jobs import is_job
+from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model import suggest
 from skep.model.errors import Fault, InvalidError, RefusedError, SkepError
@@ -21,14 +21,14 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferPlanView, StackTransferRequest
 from skep.model.views.views import ApplyOptions, Caller
 from skep.model.volume_backups.transfers import TransferState
-from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.plans import repository_for
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import taken_text
 from skep.planner.sandboxes.rescues import Rescue, chosen_services
-from skep.planner.sets.observation import StackObservation
+from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stacks.deploy import OPEN, Gated
+from skep.planner.volume_backups.members import CoveredStack
+from skep.planner.volume_backups.plans import repository_for
 from skep.ports import Clock
 from skep.specs.parse import SourceFile
 from skep.specs.short_forms import name_fault

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 
 from skep.controller.commands.commands import Commands
 from skep.controller.commands.dry_runs import DryRuns
-from skep.controller.repository.restic_repositories import ResticRepositories
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.restic_repositories import ResticRepositories
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import (
     ConflictError,

@@ -11,11 +11,11 @@ from functools import partial
 from skep import ports
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.loop.supervisor import Supervisor
-from skep.controller.repository.site_pause import SitePause
 from skep.controller.source.changes import OBSTACLES, StackChanges, blocked_by
 from skep.controller.source.observation import StackObserver
 from skep.controller.source.records import SourceRecords
 from skep.controller.source.volumes import SourceVolumes
+from skep.controller.state.site_pause import SitePause
 from skep.model.errors import Fault, NotFoundError, UnavailableError, shortened
 from skep.model.installation.installed import ExpectedServers
 from skep.model.source.commit import Commit, CommitInfo, CommitRefusedError
@@ -60,7 +60,7 @@ class SourceParts:
         installed = await self.installed()
         return is_installing(installed, self.clock.wall_s()) or not (record.has_synced or installed.setup)
 
-    async def hold_rebuilt_site(self) -> None:
+    async def pause_for_rebuild(self) -> None:
         """Pause the source while the site is paused after a rebuild.
 
         The source stays paused after the site has resumed, since the branch may be ahead of the restored data.
@@ -92,7 +92,7 @@ class SourceDriver:
 
     async def step(self) -> float:
         """Poll if due, observe the stacks, store their work, and start it. Returns the wall time of the next step."""
-        await self._parts.hold_rebuilt_site()
+        await self._parts.pause_for_rebuild()
         record = await self._records.get()
         is_due = record.requests != self._served or self._clock.monotonic_s() >= self._poll_s
         if is_due and await self._is_active(record):

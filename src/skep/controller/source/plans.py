@@ -13,7 +13,7 @@ from skep.model.spec import StackSpec
 from skep.model.stacks.risks import FolderVolumes
 from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
 from skep.planner.source.progress import DUE, Obstacle, followed
-from skep.planner.source.reports import hold_text
+from skep.planner.source.reports import block_text
 from skep.planner.source.swaps import swap_block, with_swap
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import needs_of
@@ -68,7 +68,7 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     notes = []
     if record.paused:
         notes.append(Remark("the source is paused: nothing changes until `skep source resume`"))
-    hold = defaults_refusal(commit, installed.defaults) or hold_text(after)
+    hold = defaults_refusal(commit, installed.defaults) or block_text(after)
     return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, remarks=tuple(notes))
 
 

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from skep.controller.repository.documents import Documents
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.leader_store import LeaderStore
+from skep.controller.state.documents import Documents
+from skep.controller.state.events import EventLog
+from skep.controller.state.leader_store import LeaderStore
 from skep.model.source.source import SourcePause, SourceRecord
 from skep.planner.source.reports import SOURCE, events
 from skep.store.documents import SOURCES_PATH

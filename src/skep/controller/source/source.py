@@ -3,10 +3,10 @@
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.repository.revisions import attribution
 from skep.controller.source.driver import SourceDriver, SourceParts
 from skep.controller.source.observation import version_of
 from skep.controller.source.plans import plan_sync
+from skep.controller.state.revisions import attribution
 from skep.model.errors import RefusedError
 from skep.model.source.source import SourcePause, SourcePlanView, SourceRecord, SourceStackView, SourceState, SourceView
 from skep.model.views.views import Caller, KeyView

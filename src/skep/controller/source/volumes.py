@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.data_risks import DataRisks
-from skep.controller.repository.stack_workloads import workloads_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.source.commit import Commit
 from skep.model.source.source import SourceRecord
 from skep.model.stacks.risks import FolderVolumes

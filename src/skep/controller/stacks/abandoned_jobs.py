@@ -11,16 +11,16 @@ run, and no service waits for it. A deploy with a new build runs it again. Jobs 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.released_builds import (
+from skep.controller.stacks.objects import contents_of
+from skep.controller.stacks.rollbacks import with_kept_services, with_objects
+from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.released_builds import (
     abandoned_in,
     deploy_of,
     live_history,
     revision_builds,
     service_builds,
 )
-from skep.controller.stacks.objects import contents_of
-from skep.controller.stacks.rollbacks import with_kept_services, with_objects
-from skep.controller.stacks.survey import StackSurvey
 from skep.model import suggest
 from skep.model.builds.builds import readable
 from skep.model.errors import Fault

@@ -7,12 +7,12 @@ from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.network_changes import proxy_faults
 from skep.controller.stacks.routing import domain_faults
 from skep.controller.stacks.sandbox_checks import sandbox_faults
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.docker.engine import ClusterKind, Service
 from skep.model.docker.traefik_labels import guards_in
@@ -24,7 +24,6 @@ from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stacks.stack_objects import ObjectRef
-from skep.planner.backups.host_folders import folder_faults
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL
@@ -36,6 +35,7 @@ from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_net
 from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
 from skep.planner.stacks.private_ports import private_port_faults, private_ports_of
 from skep.planner.stacks.samples import sample_faults
+from skep.planner.volume_backups.host_folders import folder_faults
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 

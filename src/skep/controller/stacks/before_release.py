@@ -9,13 +9,13 @@ between finds the same transfer again.
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from skep.controller.backups.policies import Policies
 from skep.controller.builds.builds import Builds
 from skep.controller.loop.reconciler import AUTHOR
-from skep.controller.repository.backups import TransferRecords
-from skep.controller.repository.stack_history import current_deploy, policy_of, stack_of, successful
-from skep.controller.sets.transfers import StackTransfers
+from skep.controller.stack_backups.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
+from skep.controller.state.stack_history import current_deploy, policy_of, stack_of, successful
+from skep.controller.state.volume_transfers import TransferRecords
+from skep.controller.volume_backups.policies import Policies
 from skep.model.backup_policy import AUTO
 from skep.model.errors import NotFoundError, RefusedError, StopNeededError
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferRequest

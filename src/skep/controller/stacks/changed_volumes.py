@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state.stack_history import stack_of
 from skep.model.docker.engine import Service
 from skep.model.spec import Pairs
 from skep.model.stack import StackContents

@@ -7,14 +7,14 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.loop.cohorts import Cohort
-from skep.controller.loop.reconciler import backup_hold
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.loop.reconciler import backup_block
 from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_settings
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
 from skep.controller.stacks.resync import ClusterListing
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, stack_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.actuator import until_stopped
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, declared_names, has_newer_service, surviving
@@ -76,7 +76,7 @@ class StackClusters:
             is_deploying = not current_deploy(document).succeeded
             # A service that is newer than the store shows that the store was restored from a backup.
             if is_deploying and await has_newer_service(self._catalog, document, labelled):
-                return ClusterFacts(backup_hold(document.key), is_outrun=True)
+                return ClusterFacts(backup_block(document.key), is_outrun=True)
             if has_run and not (is_left_alone or surviving(document, labelled)):
                 return ClusterFacts(UNDECIDED)
             ensured = Ensured()

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.errors import SkepError, StaleTermError
 from skep.model.spec import Key
 from skep.planner.stacks.database_starts import INIT_S, awaited_databases

@@ -8,13 +8,13 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from skep.controller.backups.retention_holds import RetentionHolds
-from skep.controller.backups.uncovered import UncoveredData
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.revisions import attribution
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of
-from skep.controller.repository.stack_workloads import scaled_count, wanted_workloads, workload_key
+from skep.controller.state.revisions import attribution
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, stack_of
+from skep.controller.state.stack_workloads import scaled_count, wanted_workloads, workload_key
+from skep.controller.volume_backups.retention_blocks import RetentionBlocks
+from skep.controller.volume_backups.uncovered import UncoveredData
 from skep.model.errors import ConflictError
 from skep.model.sandboxes import SandboxKind
 from skep.model.spec import Key, Kind
@@ -49,7 +49,7 @@ class Deliveries:
 
     catalog: SpecCatalog
     observations: Observations
-    restored_keeps: RetentionHolds
+    restored_keeps: RetentionBlocks
     uncovered: UncoveredData
     clock: Clock
 

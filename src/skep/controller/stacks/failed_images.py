@@ -6,7 +6,7 @@ Images are compared as the files name them. The history has no digests of a fail
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import since_deletion, stack_of
+from skep.controller.state.stack_history import since_deletion, stack_of
 from skep.model import suggest
 from skep.model.builds.builds import is_build, readable
 from skep.model.spec import StackSpec

@@ -9,9 +9,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from skep.controller.repository.revisions import revision_at, with_current_policies
-from skep.controller.repository.stack_history import current_deploy, good_releases, stack_of, successful
-from skep.controller.repository.stack_workloads import wanted_workloads
+from skep.controller.state.revisions import revision_at, with_current_policies
+from skep.controller.state.stack_history import current_deploy, good_releases, stack_of, successful
+from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.docker.engine import Task
 from skep.model.docker.images import same_image, unaliased
 from skep.model.spec import WorkloadSpec

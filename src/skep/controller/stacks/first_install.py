@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.admission import (
     stack_faults,
     swarm_service_faults,
@@ -10,6 +9,7 @@ from skep.controller.stacks.admission import (
 )
 from skep.controller.stacks.routing import routing_notes
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_workloads import workloads_of
 from skep.model.docker.engine import ClusterKind, ClusterSnapshot
 from skep.model.domains.domains import PROXY_NETWORK
 from skep.model.errors import Fault
@@ -18,12 +18,12 @@ from skep.model.spec import StackSpec
 from skep.model.stacks.risks import Road
 from skep.model.suggest import SiteKind
 from skep.model.volumes.volumes import backup_policies, kept_volumes
-from skep.planner.backups.database_upgrades import moving_tag_risks
-from skep.planner.backups.policy_checks import ClusterFacts, policy_faults, policy_notes
-from skep.planner.sets.policy_checks import policy_effects, set_faults, set_notes, summaries
+from skep.planner.stack_backups.policy_checks import policy_effects, set_faults, set_notes, summaries
 from skep.planner.stacks.domains import NO_PROXY, domain_path
 from skep.planner.stacks.objects import Inventory, declared
 from skep.planner.stacks.risks import Acceptance, judge_risks
+from skep.planner.volume_backups.database_upgrades import moving_tag_risks
+from skep.planner.volume_backups.policy_checks import ClusterFacts, policy_faults, policy_notes
 from skep.planner.volumes.checks import pin_faults, unpinned_data
 from skep.planner.volumes.pins import pinned_by
 

@@ -21,9 +21,9 @@ from skep.model.stacks.stack_objects import ClusterObject
 from skep.model.swarm.nodes import serves
 from skep.model.swarm.service_stop import is_stopped
 from skep.model.views.views import ObjectPlanView
+from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.objects import REPLACE_ADVICE, Inventory, declared, network_change, references
-from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Engine
 from skep.service_updates import send_update
 from skep.store.documents import spec_of

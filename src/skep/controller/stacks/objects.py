@@ -13,10 +13,10 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.specs import SpecCatalog
 from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.controller.state.events import EventLog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import (
     ConflictError,
     NotFoundError,

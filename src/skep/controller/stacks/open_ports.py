@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.alarm import Alarm
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
 from skep.model.docker.engine import ClusterKind
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views.overview import ProblemView

@@ -8,9 +8,9 @@ So skep first reads version 2 from the live services, and records it as a revisi
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import current_deploy, stack_of, successful, summary
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import current_deploy, stack_of, successful, summary
+from skep.controller.state.stack_workloads import workloads_of
 from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.docker.engine import PinnedImage, Service, is_job
 from skep.model.json import JsonObject, object_at

@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 
-from skep.controller.repository.stack_history import since_deletion
 from skep.controller.stacks.network_changes import left_network_warnings
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.rollbacks import rollback_remarks
 from skep.controller.stacks.routing import release_notes, routing_notes
 from skep.controller.stacks.sandbox_checks import sandbox_remarks
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import since_deletion
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.remarks import Remark, as_notes
 from skep.model.views.views import ServicePlanView

@@ -8,13 +8,13 @@ from itertools import chain, islice
 
 from skep.controller.admission.preview import EffectPredictor, effects_on_found
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.revisions import fields, is_secret, stopped_by
-from skep.controller.repository.specs import SpecCatalog, next_document
-from skep.controller.repository.stack_workloads import is_left_job
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.network_changes import network_plans
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.revisions import fields, is_secret, stopped_by
+from skep.controller.state.specs import SpecCatalog, next_document
+from skep.controller.state.stack_workloads import is_left_job
 from skep.controller.status.schedule_views import with_next_runs
 from skep.model.docker.engine import WANTED_STATES, Container, Node, PinnedImage, Service, Task, is_global, is_job
 from skep.model.errors import NotFoundError

@@ -15,16 +15,9 @@ from weakref import WeakValueDictionary
 from skep.concurrent_writes import finish_all
 from skep.controller.admission.preview import change_of
 from skep.controller.loop import cohorts
-from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_hold
+from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_block
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.records import RecordRepository
-from skep.controller.repository.released_builds import live_history, rolled_back_jobs
-from skep.controller.repository.revisions import attribution, is_automatic, paused_by, stopped_by
-from skep.controller.repository.specs import Author, SpecCatalog
-from skep.controller.repository.stack_history import adopts, current_deploy, differs, good_releases, policy_of, stack_of
-from skep.controller.repository.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
-from skep.controller.sets.undone_jobs import UndoneJobs
+from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import DatabaseStarts, IsClosed
 from skep.controller.stacks.failed_releases import asks_for_rollback, obstacle_of, release_of, serving_spec
@@ -32,6 +25,13 @@ from skep.controller.stacks.reruns import reruns_of, waiting_for_reruns
 from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.views import deploy_view, with_services
+from skep.controller.state.events import EventLog
+from skep.controller.state.records import RecordRepository
+from skep.controller.state.released_builds import live_history, rolled_back_jobs
+from skep.controller.state.revisions import attribution, is_automatic, paused_by, stopped_by
+from skep.controller.state.specs import Author, SpecCatalog
+from skep.controller.state.stack_history import adopts, current_deploy, differs, good_releases, policy_of, stack_of
+from skep.controller.state.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
@@ -44,7 +44,7 @@ from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.unsaved import Fill
 from skep.model.views.views import KeyView
-from skep.planner.sets.undone_jobs import undone_note
+from skep.planner.stack_backups.undone_jobs import undone_note
 from skep.planner.stacks.before_release import saved_note, settles_data, with_sealed_sets
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
@@ -60,7 +60,7 @@ from skep.planner.stacks.deploy import (
     new_events,
     plan_stack,
     redeploy_reasons,
-    removal_hold,
+    removal_block,
 )
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.stacks.stops import next_stops
@@ -313,7 +313,7 @@ class StackReconciler:
                 return last
         cluster = await self._clusters.locate(document, record)
         if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
-            facts = ClusterFacts(backup_hold(key))
+            facts = ClusterFacts(backup_block(key))
         else:
             reached = await self._written_workloads(document)
             has_run = any(one.seen_on or one.vanished == workload.generation for workload, one in reached)
@@ -430,7 +430,7 @@ class StackReconciler:
             jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),
             keeps_images=not (_resolves_tags(document) or deploy.images or deploy.restores or deploy.reruns),
-            vanished=removal_hold(document.key.name) if has_vanished else "",
+            vanished=removal_block(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),
             cluster=found,

@@ -5,9 +5,9 @@ from collections.abc import Callable, Sequence
 from skep.controller.stacks.routing import other_services
 from skep.controller.stacks.survey import StackSurvey
 from skep.model.errors import Fault
+from skep.planner.domains.reports import Watched
 from skep.planner.stacks.redirects import PresentNames, early_redirects, redirects_of, sightings_of
 from skep.planner.stacks.routes import reachable
-from skep.planner.urls.reports import Watched
 
 
 class RedirectCheck:

@@ -10,19 +10,7 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.revisions import fields, is_automatic, must_not_run
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.specs import SpecCatalog, require_generation, with_revision
-from skep.controller.repository.stack_history import (
-    current_deploy,
-    rollback_target,
-    running_revisions,
-    since_deletion,
-    stack_of,
-    summary,
-)
-from skep.controller.repository.stack_workloads import OwnedWorkloads, is_kept, workloads_of
-from skep.controller.sets.undone_jobs import UndoneJobs
+from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.abandoned_jobs import (
     abandoned_job_warnings,
     jobs_to_leave,
@@ -54,6 +42,18 @@ from skep.controller.stacks.rollbacks import displaced, joining, recorded_build_
 from skep.controller.stacks.sandbox_checks import preview_faults
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.usual_backups import UsualBackups
+from skep.controller.state.revisions import fields, is_automatic, must_not_run
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.specs import SpecCatalog, require_generation, with_revision
+from skep.controller.state.stack_history import (
+    current_deploy,
+    rollback_target,
+    running_revisions,
+    since_deletion,
+    stack_of,
+    summary,
+)
+from skep.controller.state.stack_workloads import OwnedWorkloads, is_kept, workloads_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
@@ -72,10 +72,6 @@ from skep.model.views.views import (
     ServicePlanView,
     StackPlanView,
 )
-from skep.planner.backups.dependency_order import graph_of
-from skep.planner.backups.expected_stops import expected_stop
-from skep.planner.backups.members import members_of
-from skep.planner.backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.planner.builds import builds_in
 from skep.planner.explain.messages import explain_field
 from skep.planner.render.service_spec import image_of
@@ -94,6 +90,10 @@ from skep.planner.stacks.before_release import (
     way_past,
 )
 from skep.planner.stacks.risks import Judgement
+from skep.planner.volume_backups.dependency_order import graph_of
+from skep.planner.volume_backups.expected_stops import expected_stop
+from skep.planner.volume_backups.members import members_of
+from skep.planner.volume_backups.rollbacks import KEEPS_POLICY, kept_policy_notes
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 

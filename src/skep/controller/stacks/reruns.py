@@ -1,25 +1,25 @@
 """Decides which undone jobs a deploy runs again, and says so in its plan.
 
-A job is *undone* if a restore has brought back data from before its run: see `controller/sets/undone_jobs.py`. A deploy
-skips an unchanged job, so its release would start on data that lacks the migration. Therefore a deploy that changes
-the stack, and is no rollback, *reruns* the undone jobs that a service waits for. Any other job might send mail or
-import data twice, and is left to the user. `undone` always has full names.
+A job is *undone* if a restore has brought back data from before its run: see `controller/stack_backups/undone_jobs.py`.
+A deploy skips an unchanged job, so its release would start on data that lacks the migration. Therefore a deploy that
+changes the stack, and is no rollback, *reruns* the undone jobs that a service waits for. Any other job might send mail
+or import data twice, and is left to the user. `undone` always has full names.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.controller.repository.released_builds import live_history, rolled_back_jobs
-from skep.controller.repository.stack_history import current_deploy, since_deletion, stack_of
 from skep.controller.stacks.rollbacks import kept_job_warnings
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.released_builds import live_history, rolled_back_jobs
+from skep.controller.state.stack_history import current_deploy, since_deletion, stack_of
 from skep.model.remarks import Remark
 from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, StackContents
 from skep.model.state import Deploy, Revision
 from skep.model.views.views import ServicePlanView
-from skep.planner.sets.undone_jobs import undone_note
+from skep.planner.stack_backups.undone_jobs import undone_note
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, readable

@@ -7,10 +7,10 @@ from functools import partial
 
 from skep.controller.admission.data_risks import DataRisks
 from skep.controller.admission.database_versions import DatabaseChange
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.failed_images import failed_image_risks
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_workloads import workloads_of
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -19,7 +19,6 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.views.views import PLAIN, ApplyOptions
 from skep.model.volumes.volumes import VolumeSwap, VolumeUse
-from skep.planner.backups.database_files import live_images
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.sandboxes.guards import opening_risks
 from skep.planner.stacks import brokers
@@ -27,6 +26,7 @@ from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.planner.unsaved.fills import dropped_database_risks
 from skep.planner.unsaved.settlements import Verdict
+from skep.planner.volume_backups.database_files import live_images
 from skep.planner.volumes.database_logins import LoginChange, login_note
 from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import (

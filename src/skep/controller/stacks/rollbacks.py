@@ -12,12 +12,12 @@ policies, `unsaved`, and the mounts of volumes that were filled with a container
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.controller.repository import stack_jobs
-from skep.controller.repository.revisions import revision_at
-from skep.controller.repository.stack_history import current_deploy, left_generations, policy_of, stack_of
-from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state import stack_jobs
+from skep.controller.state.revisions import revision_at
+from skep.controller.state.stack_history import current_deploy, left_generations, policy_of, stack_of
+from skep.controller.state.stack_workloads import is_kept, workloads_of
 from skep.controller.workloads.swarm.actuator import without_drains
 from skep.model.builds.builds import is_build
 from skep.model.docker.engine import PinnedImage, is_job
@@ -29,12 +29,12 @@ from skep.model.stack import NAMESPACE_LABEL, Dependency, StackContents, StackOr
 from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
 from skep.model.unsaved import Fill
 from skep.model.views.views import ServicePlanView
-from skep.planner.backups.rollbacks import with_newest_policies, with_newest_set
 from skep.planner.render.service_spec import UID_LABEL, image_of
 from skep.planner.render.stack_service import body_of, desired_spec, live_image, origin_of
 from skep.planner.stacks.before_release import data_note
 from skep.planner.stacks.objects import data_of, external
 from skep.planner.unsaved.fills import filled_mounts, with_mounts
+from skep.planner.volume_backups.rollbacks import with_newest_policies, with_newest_set
 from skep.specs.canonical import to_json
 from skep.specs.stack_service import workload_of
 from skep.store.documents import SpecDocument, readable, spec_of

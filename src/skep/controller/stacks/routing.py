@@ -2,15 +2,16 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import stack_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import StackSpec
 from skep.model.views.views import ServicePlanView
-from skep.planner.holds.notes import (
+from skep.planner.domains.proxies import is_proxy_spec
+from skep.planner.held_requests.notes import (
     BlackoutCause,
     blackout_cause,
     blackout_note,
@@ -23,7 +24,6 @@ from skep.planner.stacks.clashes import clash_warnings
 from skep.planner.stacks.closed_routes import closed_notes
 from skep.planner.stacks.proxy_needs import unmet_needs
 from skep.planner.stacks.routes import Reachable, reachable, services_of
-from skep.planner.urls.proxies import is_proxy_spec
 
 
 def domain_faults(survey: StackSurvey) -> Iterator[Fault]:

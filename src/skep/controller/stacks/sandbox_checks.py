@@ -3,18 +3,18 @@
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
 
-from skep.controller.repository.stack_history import stack_of
 from skep.controller.stacks.routing import other_specs
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import stack_of
 from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import Node
 from skep.model.errors import Fault, UnavailableError
 from skep.model.remarks import Remark
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK, SandboxKind
 from skep.model.stack import NAMESPACE_LABEL
-from skep.planner.backups.records import mounted
 from skep.planner.sandboxes import addresses
 from skep.planner.sandboxes.guards import named_volumes, replacement_faults
+from skep.planner.volume_backups.records import mounted
 
 
 def sandbox_faults(survey: StackSurvey) -> Iterator[Fault]:

@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import OwnedWorkloads
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.model.docker.images import is_id, with_tag
 from skep.model.errors import Fault, InvalidError, RefusedError, did_you_mean
 from skep.model.json import object_at, value_at

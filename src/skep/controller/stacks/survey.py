@@ -7,10 +7,10 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
-from skep.controller.repository.stack_workloads import is_kept, workloads_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import is_kept, workloads_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.domains.held_requests import closed_carrier, without_carriers

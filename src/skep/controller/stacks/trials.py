@@ -8,14 +8,15 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of
-from skep.controller.repository.stack_jobs import is_job
-from skep.controller.repository.stack_workloads import workload_key
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, stack_of
+from skep.controller.state.stack_jobs import is_job
+from skep.controller.state.stack_workloads import workload_key
 from skep.controller.status.views import has_stopping_replica
 from skep.model.domains.urls import DomainView, UrlState, UrlView
 from skep.model.spec import Key, Kind
 from skep.model.state import Deploy, Exit
+from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.explain.messages import halt_of
 from skep.planner.members import is_current
 from skep.planner.releases.changes import Change, Release
@@ -31,7 +32,6 @@ from skep.planner.releases.trials import (
     needs_probe,
 )
 from skep.planner.stacks.deploy import OPEN, Gated, ServiceFacts, StackFacts
-from skep.planner.urls.proxies import is_proxy_spec
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
 

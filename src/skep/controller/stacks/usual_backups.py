@@ -1,4 +1,4 @@
-"""Completes the backup policies of a stack at admission. `planner/sets/usual_policy.py` has the rules.
+"""Completes the backup policies of a stack at admission. `planner/stack_backups/usual_policy.py` has the rules.
 
 Only a stack's first implied policy costs jobs: one looks for earlier backups, and one on each node measures the data.
 """
@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from skep.controller.backups.restic_jobs import ResticJobs
-from skep.controller.repository.sets import StackTransferRecords
-from skep.controller.repository.stack_workloads import workloads_of
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_transfers import StackTransferRecords
+from skep.controller.state.stack_workloads import workloads_of
+from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.backup_policy import StackPolicy
@@ -20,10 +20,10 @@ from skep.model.formats.sizes import size_text
 from skep.model.remarks import Remark
 from skep.model.restic.restic import Cause, JobFailure, ListSets, Space
 from skep.model.spec import StackSpec
-from skep.planner.backups.members import members_of
 from skep.planner.render.constraints import is_open
-from skep.planner.sets import usual_policy
-from skep.planner.sets.usual_policy import Surroundings
+from skep.planner.stack_backups import usual_policy
+from skep.planner.stack_backups.usual_policy import Surroundings
+from skep.planner.volume_backups.members import members_of
 from skep.planner.volumes.sites import site_of
 from skep.ports import Clock
 

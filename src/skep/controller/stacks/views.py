@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from skep.controller.repository.stack_history import current_deploy, since_deletion
+from skep.controller.state.stack_history import current_deploy, since_deletion
 from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.views.views import DeployView, KeyView, MemberView
 from skep.planner.crashes import FREQUENT_CRASHES

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable, Iterator
 
-from skep.controller.repository.revisions import (
+from skep.controller.state.revisions import (
     changes,
     complete_generations,
     has_stopped,
@@ -11,7 +11,7 @@ from skep.controller.repository.revisions import (
     is_in_force,
     shown_spec,
 )
-from skep.controller.repository.stack_history import current_deploy, differs, since_deletion
+from skep.controller.state.stack_history import current_deploy, differs, since_deletion
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views.views import RevisionView

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple, TypeVar
 
-from skep.controller.repository.revisions import is_paused_by_user
-from skep.controller.repository.site_pause import SitePause
-from skep.controller.repository.specs import SpecCatalog
 from skep.controller.runs.runs import Runs
+from skep.controller.state.revisions import is_paused_by_user
+from skep.controller.state.site_pause import SitePause
+from skep.controller.state.specs import SpecCatalog
 from skep.model.formats.timetable import first_due_times_s, in_words, timetable, zone_name
 from skep.model.maintenance import MaintenancePolicy
 from skep.model.runs.schedules import ScheduleView

@@ -8,12 +8,12 @@ from typing import Protocol
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.wakeups import Wakeups
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.repository.build_commits import BuildCommits
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.revisions import shown_spec
-from skep.controller.repository.sandboxes import sandbox_view
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_workloads import is_left_job
+from skep.controller.state.build_commits import BuildCommits
+from skep.controller.state.events import EventLog
+from skep.controller.state.revisions import shown_spec
+from skep.controller.state.sandboxes import sandbox_view
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_workloads import is_left_job
 from skep.controller.status.history_views import history_view
 from skep.controller.status.left_jobs import as_left_job
 from skep.controller.status.overview.monitor import Monitor
@@ -29,9 +29,9 @@ from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import ClusterState, Event
 from skep.model.views.overview import Overview, ProblemView
 from skep.model.views.views import ClusterView, KeyView, ListedViews, MemberView, RevisionView, UnmanagedStackView
+from skep.planner.domains.reports import undeployed_view
+from skep.planner.domains.targets import Target, targets_of
 from skep.planner.stacks.deploy import ServiceState
-from skep.planner.urls.reports import undeployed_view
-from skep.planner.urls.targets import Target, targets_of
 from skep.ports import Engines, Secrets, Store
 from skep.store.documents import SpecDocument, runs_path, spec_of
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.revisions import must_not_run, paused_by, stopped_by
+from skep.controller.state.revisions import must_not_run, paused_by, stopped_by
 from skep.controller.status.builds import running_builds
 from skep.controller.status.replica_views import Now, forecast_of, with_containers, with_next, with_tasks
 from skep.controller.workloads.containers.actuator import ContainerActuator

@@ -13,13 +13,13 @@ from functools import partial
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
 from skep.controller.node_facts.facts import NodeFacts
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.unsaved import UnsavedRecords
+from skep.controller.state.events import EventLog
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.unsaved import UnsavedRecords
 from skep.controller.unsaved.keeper import Keeper
 from skep.controller.unsaved.sources import FillSources
 from skep.controller.volume_pins import Pins
-from skep.controller.workloads.swarm.request_holds import RequestHolds
+from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.stops import unended
 from skep.model.docker.engine import Node, Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError, StaleTermError

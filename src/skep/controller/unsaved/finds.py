@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from skep.controller.clusters.registry import NO_SWARM
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.jobs import Jobs
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.unsaved import UnsavedRecords
 from skep.controller.unsaved.early_searches import EarlySearches
 from skep.controller.unsaved.search import NO_RESULTS, FileSearch, Results
 from skep.controller.volume_pins import Pins

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from skep.controller.repository.unsaved import UnsavedRecords
 from skep.controller.runs.jobs import Jobs
+from skep.controller.state.unsaved import UnsavedRecords
 from skep.controller.unsaved.search import EngineOf
 from skep.model.docker.engine import ENDED_STATES, Node, Task
 from skep.model.errors import NotFoundError, UnavailableError

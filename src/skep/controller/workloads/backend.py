@@ -6,8 +6,8 @@ from dataclasses import replace
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.backend import Resolved, UnavailableActuator
-from skep.controller.repository.image_digests import pin_restored
-from skep.controller.repository.revisions import must_not_run, revision_at
+from skep.controller.state.image_digests import pin_restored
+from skep.controller.state.revisions import must_not_run, revision_at
 from skep.controller.workloads.containers.backend import ContainerBackend
 from skep.controller.workloads.swarm.actuator import is_reached
 from skep.controller.workloads.swarm.backend import ServiceBackend

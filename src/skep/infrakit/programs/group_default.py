@@ -27,7 +27,7 @@ from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import group_methods, rpc_app
 from skep.model.errors import BugError
 from skep.model.state import Limits
-from skep.planner.draft import BURST_MAX
+from skep.planner.plan_builder import BURST_MAX
 from skep.ports import Clock, Engine, Plugins, Store
 from skep.store.memory import MemoryStore
 from skep.store.sqlite import SqliteStore

@@ -1,4 +1,4 @@
-"""Plans the stack for a project: either a draft that the reader accepts, or the questions that are still open."""
+"""Plans the stack for a project: either a sketch that the reader accepts, or the questions that are still open."""
 
 import posixpath
 from collections.abc import Sequence
@@ -12,7 +12,6 @@ from skep.installation.projects.containers import Container, find_containers
 from skep.installation.projects.database_signs import server_folder
 from skep.installation.projects.decisions import Decisions, decide, take_decisions
 from skep.installation.projects.differences import blackout_warnings, stack_warnings
-from skep.installation.projects.draft import Draft, Previous
 from skep.installation.projects.encryption import take_files
 from skep.installation.projects.live_values import address_questions, take_live_values
 from skep.installation.projects.local_dotenv import ignore_questions, take_dotenv_mounts
@@ -20,15 +19,16 @@ from skep.installation.projects.project import ProjectFiles, escaped
 from skep.installation.projects.questions import Answers, Question
 from skep.installation.projects.routing import balancer_settings
 from skep.installation.projects.samples import sample_questions, supply_database_urls, take_samples
+from skep.installation.projects.sketch import Previous, Sketch
 from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
-from skep.installation.projects.trial import check_draft, read_draft
+from skep.installation.projects.trial import check_sketch, read_sketch
 from skep.model.databases.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents
-from skep.planner.backups.host_folders import undecided_folders
-from skep.planner.backups.members import members_of
+from skep.planner.volume_backups.host_folders import undecided_folders
+from skep.planner.volume_backups.members import members_of
 from skep.specs.compose.builds import is_path
 from skep.specs.compose.dumps import database_to_advise
 from skep.specs.compose.host import absolute
@@ -60,12 +60,12 @@ class Destination:
 
 @dataclass(frozen=True, slots=True)
 class Addition:
-    """A finished draft, and the stack that an install will read from it.
+    """A finished sketch, and the stack that an install will read from it.
 
     undumped: the services that are database servers, and have no dump.
     """
 
-    draft: Draft
+    sketch: Sketch
     stack: Stack
     undumped: tuple[str, ...]
 
@@ -75,117 +75,117 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     decisions = decide(files, destination.name, destination.defaults, answers)
     if isinstance(decisions, list):
         return decisions
-    draft = make_draft(decisions, destination, Previous())
+    sketch = make_sketch(decisions, destination, Previous())
     domains = {answers.domain: decisions.route, **decisions.paths} if decisions.route else {}
     for domain, route in domains.items():
-        settings = draft.own_section("services", route.service, EXTENSION)
+        settings = sketch.own_section("services", route.service, EXTENSION)
         settings.update(domain=domain, port=route.port, **balancer_settings(decisions.project, route))
     routed = {route.service for route in domains.values()}
     for name, container in find_containers(decisions.project, decisions.answers).items():
         if name in routed or is_data_store(container.image):
-            _check_start_often(draft, container)
-    check_draft(draft, destination.defaults)
-    supply_hidden_samples(draft, decisions.answers)
-    first = read_draft(draft, destination.defaults)
-    supply_database_urls(draft, decisions.answers)
+            _check_start_often(sketch, container)
+    check_sketch(sketch, destination.defaults)
+    supply_hidden_samples(sketch, decisions.answers)
+    first = read_sketch(sketch, destination.defaults)
+    supply_database_urls(sketch, decisions.answers)
     questions = [
         *address_questions(decisions),
-        *ignore_questions(draft, first, decisions.answers),
-        *sample_questions(draft, decisions.answers),
+        *ignore_questions(sketch, first, decisions.answers),
+        *sample_questions(sketch, decisions.answers),
     ]
     if questions:
         return questions
-    take_samples(draft, decisions.answers)
-    take_supplied(draft)
-    take_dotenv_mounts(draft, first, decisions.answers)
-    take_live_values(draft, decisions, destination.defaults)
+    take_samples(sketch, decisions.answers)
+    take_supplied(sketch)
+    take_dotenv_mounts(sketch, first, decisions.answers)
+    take_live_values(sketch, decisions, destination.defaults)
     if len(destination.repositories) == 1:
-        _add_backup(draft, decisions, destination)
-    _list_host_folders(draft, destination)
-    # A fresh draft hides only the code that was dropped on purpose.
-    stack = replace(read_draft(draft, destination.defaults), hidden_paths=())
+        _add_backup(sketch, decisions, destination)
+    _list_host_folders(sketch, destination)
+    # A fresh sketch hides only the code that was dropped on purpose.
+    stack = replace(read_sketch(sketch, destination.defaults), hidden_paths=())
     stack = with_hidden_code_warnings(stack, Path(destination.directory).parents[1])
-    draft.warnings += (*stack_warnings(draft, stack, decisions), *blackout_warnings(stack, destination.neighbours))
+    sketch.warnings += (*stack_warnings(sketch, stack, decisions), *blackout_warnings(stack, destination.neighbours))
     for build in stack.builds:
-        leaks = leak_refusals(Path(destination.directory).parents[1], build, draft.ignore_rules)
-        draft.warnings += (f"no build starts yet: {leak}" for leak in leaks)
-    return Addition(draft, stack, _undumped_servers(decisions, stack.contents))
+        leaks = leak_refusals(Path(destination.directory).parents[1], build, sketch.ignore_rules)
+        sketch.warnings += (f"no build starts yet: {leak}" for leak in leaks)
+    return Addition(sketch, stack, _undumped_servers(decisions, stack.contents))
 
 
-def make_draft(decisions: Decisions, destination: Destination, previous: Previous) -> Draft:
+def make_sketch(decisions: Decisions, destination: Destination, previous: Previous) -> Sketch:
     """The layers that a first `add` and an update write alike. Raises InvalidError or RefusedError."""
     project = decisions.project
-    draft = Draft(destination.name, destination.directory, project, previous)
+    sketch = Sketch(destination.name, destination.directory, project, previous)
     if project.included:
-        draft.document["include"] = [{"path": [escaped(draft.place(path)) for path in project.included]}]
-    _correct_builds(draft, destination.directory)
-    take_files(draft)
-    take_decisions(draft, decisions)
-    take_supplied(draft)
-    draft.record = replace(
-        draft.record,
+        sketch.document["include"] = [{"path": [escaped(sketch.place(path)) for path in project.included]}]
+    _correct_builds(sketch, destination.directory)
+    take_files(sketch)
+    take_decisions(sketch, decisions)
+    take_supplied(sketch)
+    sketch.record = replace(
+        sketch.record,
         answers=decisions.answers.encode(),
-        copies_in=draft.copies_in,
-        versions=_versions(draft),
-        secrets={name: file for name, file in sorted(draft.origins.items()) if not name.endswith(ENV_SECRET)},
-        passwords=draft.passwords,
+        copies_in=sketch.copies_in,
+        versions=_versions(sketch),
+        secrets={name: file for name, file in sorted(sketch.origins.items()) if not name.endswith(ENV_SECRET)},
+        passwords=sketch.passwords,
     )
-    return draft
+    return sketch
 
 
-def _versions(draft: Draft) -> dict[str, str]:
+def _versions(sketch: Sketch) -> dict[str, str]:
     """The version of each of the project's Compose files, by the path of its copy."""
-    project = draft.project
+    project = sketch.project
     copied = (path for path in project.texts if path not in project.variable_files)
-    versions = {posixpath.normpath(draft.place(path)): version_of(project.texts[path]) for path in copied}
+    versions = {posixpath.normpath(sketch.place(path)): version_of(project.texts[path]) for path in copied}
     return {place: version for place, version in versions.items() if version != NO_VERSION}
 
 
-def _correct_builds(draft: Draft, directory: str) -> None:
+def _correct_builds(sketch: Sketch, directory: str) -> None:
     """Lead the relative paths of each build from the stack's folder back to the project."""
 
     def moved(path: str) -> str:
-        return escaped(posixpath.relpath(absolute(draft.project.files.root, path), directory))
+        return escaped(posixpath.relpath(absolute(sketch.project.files.root, path), directory))
 
-    for service, build in draft.project.builds.items():
+    for service, build in sketch.project.builds.items():
         if _is_relative(build["context"]):
-            draft.section("services", service, "build")["context"] = moved(build["context"])
+            sketch.section("services", service, "build")["context"] = moved(build["context"])
         for key in ("additional_contexts", "ssh"):
             for name, path in build.get(key, {}).items():
                 if _is_relative(path):
-                    draft.section("services", service, "build", key)[name] = moved(path)
+                    sketch.section("services", service, "build", key)[name] = moved(path)
 
 
 def _is_relative(location: str) -> bool:
     return bool(location) and is_path(location) and not location.startswith(("/", "~"))
 
 
-def _check_start_often(draft: Draft, container: Container) -> None:
+def _check_start_often(sketch: Sketch, container: Container) -> None:
     """Give a health check START_INTERVAL in the user's file. In the generated one, an update would restart services."""
     if container.has_check and "start_interval" not in container.service.section("healthcheck"):
-        draft.own_section("services", container.name, "healthcheck")["start_interval"] = START_INTERVAL
+        sketch.own_section("services", container.name, "healthcheck")["start_interval"] = START_INTERVAL
 
 
-def _add_backup(draft: Draft, decisions: Decisions, destination: Destination) -> None:
+def _add_backup(sketch: Sketch, decisions: Decisions, destination: Destination) -> None:
     """Back the stack up to the only repository, with a dump of each database that needs no other change for it."""
     [repository] = destination.repositories
-    draft.own_section(EXTENSION)["backup"] = repository
-    for service in read_draft(draft, destination.defaults).contents.services:
+    sketch.own_section(EXTENSION)["backup"] = repository
+    for service in read_sketch(sketch, destination.defaults).contents.services:
         if not service.options.dump_of and (database := database_to_advise(service.body)):
-            name = str(service.body["Name"]).removeprefix(f"{draft.name}_")
-            draft.own_section("services", name, EXTENSION)["database"] = database
-    if every := _backup_interval(draft.name, decisions, read_draft(draft, destination.defaults).contents):
-        draft.own_section(EXTENSION)["backup"] = {"to": repository, "every": every}
+            name = str(service.body["Name"]).removeprefix(f"{sketch.name}_")
+            sketch.own_section("services", name, EXTENSION)["database"] = database
+    if every := _backup_interval(sketch.name, decisions, read_sketch(sketch, destination.defaults).contents):
+        sketch.own_section(EXTENSION)["backup"] = {"to": repository, "every": every}
 
 
-def _list_host_folders(draft: Draft, destination: Destination) -> None:
+def _list_host_folders(sketch: Sketch, destination: Destination) -> None:
     """List the project's absolute paths as `unsaved`, since a stack with backups is refused for them otherwise."""
-    contents = read_draft(draft, destination.defaults).contents
-    workloads = [workload_of(service, draft.name, "", "never") for service in contents.services]
+    contents = read_sketch(sketch, destination.defaults).contents
+    workloads = [workload_of(service, sketch.name, "", "never") for service in contents.services]
     for folder in undecided_folders(workloads) if contents.policies else ():
-        settings = draft.own_section("services", folder.service, EXTENSION)
+        settings = sketch.own_section("services", folder.service, EXTENSION)
         settings.setdefault("unsaved", []).append(escaped(folder.target))
-        draft.warnings.append(
+        sketch.warnings.append(
             f"no backup will have the host folder {folder.source}, so {folder.service} lists it as `unsaved`"
         )
 

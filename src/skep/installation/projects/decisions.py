@@ -1,4 +1,4 @@
-"""Finds the open questions about a project, and carries the answers into its draft."""
+"""Finds the open questions about a project, and carries the answers into its sketch."""
 
 import posixpath
 import shlex
@@ -10,7 +10,6 @@ from skep.installation.dockerfile import DOCKERFILE
 from skep.installation.projects.code_mounts import code_warnings
 from skep.installation.projects.data import data_questions, data_warnings, settle_data
 from skep.installation.projects.development import development_warnings, fixed_settings, open_debuggers, refuse_unsafe
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import find_dockerfiles, is_dockerfile, stage_of, yaml_scalar
 from skep.installation.projects.inherited_checks import check_questions, check_warnings, take_checks
 from skep.installation.projects.left_out import kept_proxy, service_questions, take_left_out, without_services
@@ -42,6 +41,7 @@ from skep.installation.projects.project import (
 from skep.installation.projects.questions import USE, Answers, Flag, MountKind, Question, require_subjects
 from skep.installation.projects.releases import release_questions, release_warnings, take_release
 from skep.installation.projects.routing import Route, choose_route, find_listeners, port_questions
+from skep.installation.projects.sketch import Sketch
 from skep.installation.projects.variables import dotenv_questions, read_with_variables
 from skep.model.defaults import Defaults
 from skep.model.errors import InvalidError, RefusedError
@@ -209,33 +209,33 @@ def _dropped_answers(earlier: Answers, settled: Answers) -> Iterator[str]:
         yield f"the project no longer has the service {service}, so the answer about its data is dropped"
 
 
-def take_decisions(draft: Draft, decisions: Decisions) -> None:
-    """Give the draft's services their mounts and ports. Raises RefusedError."""
+def take_decisions(sketch: Sketch, decisions: Decisions) -> None:
+    """Give the sketch's services their mounts and ports. Raises RefusedError."""
     project = decisions.project
     if not project.included:
-        _add_lone_service(draft, decisions.answers)
-    draft.warnings += decisions.warnings
-    take_mounts(draft, decisions.answers)
-    take_ports(draft, decisions.answers)
-    take_left_out(draft)
-    take_versions(draft)
-    take_middlewares(draft, decisions.answers)
-    if not draft.previous.exists:
-        take_release(draft, decisions.answers)
-        take_checks(draft, decisions.answers)
+        _add_lone_service(sketch, decisions.answers)
+    sketch.warnings += decisions.warnings
+    take_mounts(sketch, decisions.answers)
+    take_ports(sketch, decisions.answers)
+    take_left_out(sketch)
+    take_versions(sketch)
+    take_middlewares(sketch, decisions.answers)
+    if not sketch.previous.exists:
+        take_release(sketch, decisions.answers)
+        take_checks(sketch, decisions.answers)
 
 
-def _add_lone_service(draft: Draft, answers: Answers) -> None:
+def _add_lone_service(sketch: Sketch, answers: Answers) -> None:
     """Give a Dockerfile's service the stack's variables, and a named volume for each `VOLUME`."""
-    service = draft.section("services", LONE_SERVICE)
+    service = sketch.section("services", LONE_SERVICE)
     service["env_file"] = [{"path": ENV_FILE, "required": False}]
     added = answers.volumes.get(LONE_SERVICE, {})
-    for target in stage_of(draft.project, LONE_SERVICE).volumes:
+    for target in stage_of(sketch.project, LONE_SERVICE).volumes:
         if "$" in target or not target.startswith("/") or posixpath.normpath(target) in added:
             continue
         key = path_key(target.strip("/"))
         service.setdefault("volumes", []).append(f"{key}:{target}")
-        draft.section("volumes", key)
-    if ENV_FILE in draft.project.files.names and not answers.of(Flag.DOTENV):
-        command = shlex.join(["skep", "add", draft.name, "--update", Flag.DOTENV, USE])
-        draft.warnings.append(f"{ENV_FILE} is left out, since no Compose file reads it. To use it, run `{command}`")
+        sketch.section("volumes", key)
+    if ENV_FILE in sketch.project.files.names and not answers.of(Flag.DOTENV):
+        command = shlex.join(["skep", "add", sketch.name, "--update", Flag.DOTENV, USE])
+        sketch.warnings.append(f"{ENV_FILE} is left out, since no Compose file reads it. To use it, run `{command}`")

@@ -7,16 +7,16 @@ from collections.abc import Iterator, Sequence
 from skep.installation.projects.containers import find_containers
 from skep.installation.projects.data import update_command
 from skep.installation.projects.decisions import Decisions
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import stage_of
 from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import CLOSED, Answers, Flag
 from skep.installation.projects.routing import LOOP_RISK, WEB_SERVER, Route, find_listeners
+from skep.installation.projects.sketch import Sketch
 from skep.model.domains.domains import LOST_ROUTES, PROXY_NETWORK, split_domain
 from skep.model.json import JsonObject
 from skep.model.stacks.open_ports import PROXY_PORTS, open_ports, ports_text
-from skep.planner.holds.notes import blackout_note
+from skep.planner.held_requests.notes import blackout_note
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.objects import declared, references
 from skep.specs.compose.bodies import Namespace, is_external
@@ -29,24 +29,24 @@ _RULE_LABEL = re.compile(r"traefik\.http\.routers\..+\.rule", re.IGNORECASE)
 _RULE_PATH = re.compile(r"Path(?:Prefix)?\(`(/[\w./-]+)`")
 
 
-def stack_warnings(draft: Draft, stack: Stack, decisions: Decisions) -> Iterator[str]:
-    """The warnings about the stack that a finished draft gives."""
-    yield from _volume_warnings(draft, stack)
+def stack_warnings(sketch: Sketch, stack: Stack, decisions: Decisions) -> Iterator[str]:
+    """The warnings about the stack that a finished sketch gives."""
+    yield from _volume_warnings(sketch, stack)
     yield from _port_warnings(stack, decisions.answers)
     if decisions.route:
-        yield from _proxy_warnings(draft.project, decisions.route, decisions.answers)
-        yield from _listener_warnings(draft.project, decisions.answers)
+        yield from _proxy_warnings(sketch.project, decisions.route, decisions.answers)
+        yield from _listener_warnings(sketch.project, decisions.answers)
     yield from _external_warnings(stack)
-    yield from _host_warnings(draft)
+    yield from _host_warnings(sketch)
 
 
-def _volume_warnings(draft: Draft, stack: Stack) -> Iterator[str]:
+def _volume_warnings(sketch: Sketch, stack: Stack) -> Iterator[str]:
     """Each `VOLUME` of a build that has no mount. Compose passes its files on to a new container, unlike a Swarm."""
     for name, service in stack.project.section("services").items():
         mounted = {posixpath.normpath(mount["target"]) for mount in service.get("volumes", ()) if "target" in mount}
-        for target in stage_of(draft.project, name).volumes:
+        for target in stage_of(sketch.project, name).volumes:
             if posixpath.normpath(target) not in mounted:
-                advice = f"If it has data, run `{update_command(draft.name, name, target)}`"
+                advice = f"If it has data, run `{update_command(sketch.name, name, target)}`"
                 yield f"each release empties {target} of {name}, a VOLUME of its Dockerfile. {advice}"
 
 
@@ -125,11 +125,11 @@ def _listener_warnings(project: Project, answers: Answers) -> Iterator[str]:
         yield f"{', '.join(grouped)} listen too, but no domain leads there. {example}"
 
 
-def _host_warnings(draft: Draft) -> Iterator[str]:
+def _host_warnings(sketch: Sketch) -> Iterator[str]:
     """The uses of the name under which a container reaches the developer's computer."""
-    read = {posixpath.normpath(draft.place(path)) for path in draft.project.texts}
-    places = [name for name, content in draft.copies.items() if name not in read and _DOCKER_HOST.encode() in content]
-    for name, container in find_containers(draft.project, Answers()).items():
+    read = {posixpath.normpath(sketch.place(path)) for path in sketch.project.texts}
+    places = [name for name, content in sketch.copies.items() if name not in read and _DOCKER_HOST.encode() in content]
+    for name, container in find_containers(sketch.project, Answers()).items():
         places += (f"{variable} of {name}" for variable, value in container.variables.items() if _DOCKER_HOST in value)
         for key in ("command", "entrypoint", "extra_hosts"):
             if any(_DOCKER_HOST in word for word in container.service.get(key, ())):

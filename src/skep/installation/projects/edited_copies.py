@@ -5,33 +5,33 @@ from dataclasses import replace
 from pathlib import Path
 
 from skep.installation.copies import NO_VERSION, Origin, digest_of, is_edited, version_of
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.existing import Existing
 from skep.installation.projects.project import ProjectFiles
+from skep.installation.projects.sketch import Sketch
 from skep.model.errors import RefusedError
 from skep.model.folder import COPIES_FILE
 from skep.specs.compose.host import absolute
 
 
-def keep_edited_copies(draft: Draft, existing: Existing, local: ProjectFiles) -> None:
+def keep_edited_copies(sketch: Sketch, existing: Existing, local: ProjectFiles) -> None:
     """Leave the files that the user has edited as they are, and as outdated as they are. Raises RefusedError."""
-    for place, origin in draft.copied_from.items():
-        path = absolute(draft.directory, origin.original)
+    for place, origin in sketch.copied_from.items():
+        path = absolute(sketch.directory, origin.original)
         old = existing.origins.get(place)
         if old is None:
             _require_unedited(place, origin, existing)
         elif place in existing.edited:
             if existing.in_project(old) != local.relative(path):
                 raise RefusedError(_lost_edits(place, existing))
-            draft.copies[place] = existing.previous.copies[place]
-            draft.copied_from[place] = replace(old, original=origin.original)
-            _keep_version(draft, place, existing, local.content(path) if local.below(path) is None else None)
-    originals = {local.relative(absolute(draft.directory, one.original)) for one in draft.copied_from.values()}
-    for place in sorted(existing.edited.difference(draft.copies)):
+            sketch.copies[place] = existing.previous.copies[place]
+            sketch.copied_from[place] = replace(old, original=origin.original)
+            _keep_version(sketch, place, existing, local.content(path) if local.below(path) is None else None)
+    originals = {local.relative(absolute(sketch.directory, one.original)) for one in sketch.copied_from.values()}
+    for place in sorted(existing.edited.difference(sketch.copies)):
         old = existing.origins[place]
         if old.is_included or existing.in_project(old) in originals:
             raise RefusedError(_lost_edits(place, existing))
-        draft.warnings.append(f"{existing.label(place)} stays, since it has edits, but it is no copy any more")
+        sketch.warnings.append(f"{existing.label(place)} stays, since it has edits, but it is no copy any more")
 
 
 def _require_unedited(place: str, origin: Origin, existing: Existing) -> None:
@@ -49,23 +49,25 @@ def _lost_edits(place: str, existing: Existing) -> str:
     return f"{existing.label(place)} has edits, and another file would take its place: {advice}"
 
 
-def _keep_version(draft: Draft, place: str, existing: Existing, original: bytes | None) -> None:
+def _keep_version(sketch: Sketch, place: str, existing: Existing, original: bytes | None) -> None:
     """Record the version that an edited copy was made from, and warn if the project has a later one."""
     if original is None:
         return
-    origin = draft.copied_from[place]
+    origin = sketch.copied_from[place]
     is_current = digest_of(original) in (origin.copied, origin.reviewed)
     version = digest_of(original)
-    if place in draft.record.versions:
+    if place in sketch.record.versions:
         version = version_of(original)
         is_current = is_current or version in (existing.record.versions.get(place), origin.reviewed)
         recorded = version if is_current else existing.record.versions.get(place, NO_VERSION)
-        passwords = {**existing.record.passwords, **draft.record.passwords}
-        draft.record = replace(draft.record, versions={**draft.record.versions, place: recorded}, passwords=passwords)
+        passwords = {**existing.record.passwords, **sketch.record.passwords}
+        sketch.record = replace(
+            sketch.record, versions={**sketch.record.versions, place: recorded}, passwords=passwords
+        )
     if not is_current:
         copy = existing.label(place)
-        command = shlex.join(["diff", "-u", copy, absolute(draft.directory, origin.original)])
-        draft.warnings.append(
+        command = shlex.join(["diff", "-u", copy, absolute(sketch.directory, origin.original)])
+        sketch.warnings.append(
             f"{copy} has edits, so it is NOT updated, although its original has changed. See `{command}`. "
             f"Move the edits to {existing.own_name}, delete the copy, and run the command again. Or change it by "
             f'hand, and set its "reviewed" to "{version}" in {existing.label(COPIES_FILE)}'

@@ -4,11 +4,11 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft, Override, as_written
 from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.published import Published, sample_marks, variables_in, written_variables
 from skep.installation.projects.settings_secrets import needs_secret, replace_config
+from skep.installation.projects.sketch import PASSWORDS_ORIGIN, Override, Sketch, as_written
 from skep.model.errors import RefusedError
 from skep.model.folder import ENV_FILE, ENV_SECRET
 from skep.model.user_text import decode
@@ -33,37 +33,37 @@ def is_confidential(project: Project, path: str, content: bytes, target: str = "
     return any(map(_SECRET_NAME.fullmatch, names)) or bool(PRIVATE_KEY.search(content))
 
 
-def take_files(draft: Draft) -> None:
+def take_files(sketch: Sketch) -> None:
     """Copy or encrypt all files but the mounted ones. Raises RefusedError or InvalidError."""
-    project = draft.project
-    replacement = replace_passwords(draft, variables_in(_text(project, project.dotenv)))
+    project = sketch.project
+    replacement = replace_passwords(sketch, variables_in(_text(project, project.dotenv)))
     for path, content in project.texts.items():
         if path not in project.variable_files:
-            draft.copy(path, replacement.texts.get(path, content))
-    _take_dotenv(draft, replacement.variables)
-    in_place = [project.dotenv] if draft.place(project.dotenv) == f"./{ENV_FILE}" else []
+            sketch.copy(path, replacement.texts.get(path, content))
+    _take_dotenv(sketch, replacement.variables)
+    in_place = [project.dotenv] if sketch.place(project.dotenv) == f"./{ENV_FILE}" else []
     for service, sources in project.env_files.items():
         if any(source["path"] not in in_place for source in sources):
-            draft.section("services", service)["env_file"] = Override(list(_env_files(draft, service)))
+            sketch.section("services", service)["env_file"] = Override(list(_env_files(sketch, service)))
     for kind in ("configs", "secrets"):
         for key, definition in project.document.section(kind).items():
             if "file" in definition and not is_external(definition):
-                _take_object(draft, kind, key, definition)
+                _take_object(sketch, kind, key, definition)
 
 
-def _take_dotenv(draft: Draft, added: Mapping[str, str]) -> None:
+def _take_dotenv(sketch: Sketch, added: Mapping[str, str]) -> None:
     """Encrypt the project's `.env`, with the variables that stand for the passwords of the copies."""
-    project = draft.project
-    name = draft.name + ENV_SECRET
+    project = sketch.project
+    name = sketch.name + ENV_SECRET
     if project.dotenv in project.texts:
-        draft.secrets[name] = project.texts[project.dotenv]
-        draft.origins[name] = project.files.relative(project.dotenv)
-    written = {} if draft.previous.exists else written_variables(_text(project, project.dotenv))
-    marks = sample_marks(written, draft.published)
-    marks += "".join(sample_mark(variable, value) for variable, value in added.items() if value in draft.published)
+        sketch.secrets[name] = project.texts[project.dotenv]
+        sketch.origins[name] = project.files.relative(project.dotenv)
+    written = {} if sketch.previous.exists else written_variables(_text(project, project.dotenv))
+    marks = sample_marks(written, sketch.published)
+    marks += "".join(sample_mark(variable, value) for variable, value in added.items() if value in sketch.published)
     if marks or added:
-        draft.secrets[name] = _appended(draft.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added) + marks)
-        draft.origins.setdefault(name, PASSWORDS_ORIGIN)
+        sketch.secrets[name] = _appended(sketch.secrets.get(name, b""), EnvText("", ENV_FILE).changed(added) + marks)
+        sketch.origins.setdefault(name, PASSWORDS_ORIGIN)
 
 
 def _appended(content: bytes, lines: str) -> bytes:
@@ -73,31 +73,31 @@ def _appended(content: bytes, lines: str) -> bytes:
     return (text + separator + lines.replace("\n", line_end)).encode()
 
 
-def _take_object(draft: Draft, kind: str, key: str, definition: Section) -> None:
-    project = draft.project
+def _take_object(sketch: Sketch, kind: str, key: str, definition: Section) -> None:
+    project = sketch.project
     path = definition["file"]
     content = project.files.content(path)
     if definition.section(EXTENSION).get("encrypted"):
-        draft.copy(path, content)
+        sketch.copy(path, content)
     elif kind == "secrets":
         written = {name: as_written(definition, name) for name in definition}
-        draft.section(kind)[key] = Override({**written, "file": draft.encrypt(path, content)})
+        sketch.section(kind)[key] = Override({**written, "file": sketch.encrypt(path, content)})
     elif is_confidential(project, path, content):
         name = project.files.relative(path)
         raise RefusedError(
             f"the config {key} would put {name} into the folder unencrypted: make it a secret or a mount"
         )
-    elif needs_secret(draft, path, content):
-        replace_config(draft, key, definition, content)
+    elif needs_secret(sketch, path, content):
+        replace_config(sketch, key, definition, content)
     else:
-        draft.copy(path, content)
+        sketch.copy(path, content)
 
 
-def _env_files(draft: Draft, service: str) -> Iterator[object]:
+def _env_files(sketch: Sketch, service: str) -> Iterator[object]:
     """The entries of a service's `env_file`. A secret is read literally, so its quotes and variables are resolved."""
-    project = draft.project
+    project = sketch.project
     report = Report(as_compose=True)
-    variables = variables_in(_text(project, project.dotenv)) | {PROJECT_NAME: draft.name}
+    variables = variables_in(_text(project, project.dotenv)) | {PROJECT_NAME: sketch.name}
     known = _own_variables(project, service) | variables
     found: dict[str, str] = {}
     for source in project.env_files[service]:
@@ -111,10 +111,10 @@ def _env_files(draft: Draft, service: str) -> Iterator[object]:
         if path == project.dotenv:
             yield {**source, "path": ENV_FILE}
         elif path in project.texts:
-            secret = draft.encrypt(path, _literal(entries, variables, draft.published, name), env_file_of=service)
+            secret = sketch.encrypt(path, _literal(entries, variables, sketch.published, name), env_file_of=service)
             yield {"path": secret, "format": "raw"}
         else:
-            yield {**source, "path": escaped(draft.place(path))}
+            yield {**source, "path": escaped(sketch.place(path))}
 
 
 def _own_variables(project: Project, service: str) -> dict[str, str]:

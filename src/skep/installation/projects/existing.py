@@ -12,10 +12,10 @@ from skep.installation.checkout import git_output
 from skep.installation.copies import Origin, decode_origins, digest_of, is_edited
 from skep.installation.folder import display_path
 from skep.installation.projects.addition import Destination
-from skep.installation.projects.draft import COPIES_FOLDER, KeptSecret, Previous
 from skep.installation.projects.own_file import StackText
 from skep.installation.projects.project import LONE_SERVICE
 from skep.installation.projects.questions import Answers
+from skep.installation.projects.sketch import COPIES_FOLDER, KeptSecret, Previous
 from skep.installation.projects.trial import Changes, read_changed
 from skep.installation.secrets import Secrets, previous_files
 from skep.installation.stack_files import folder_files

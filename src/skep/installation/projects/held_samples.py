@@ -1,4 +1,4 @@
-"""Lists the published passwords in a draft's secrets, with the services that get each, and replaces them there."""
+"""Lists the published passwords in a sketch's secrets, with the services that get each, and replaces them there."""
 
 import posixpath
 import re
@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import unquote
 
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.kept_secrets import env_text, variables_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.published import (
@@ -16,6 +15,7 @@ from skep.installation.projects.published import (
     variables_in,
     written_variables,
 )
+from skep.installation.projects.sketch import Sketch
 from skep.model.databases.databases import is_within
 from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
@@ -68,15 +68,15 @@ class Sample:
         return {held.kind for held in self.places}
 
 
-def find_samples(draft: Draft) -> list[Sample]:
+def find_samples(sketch: Sketch) -> list[Sample]:
     """The samples in a new stack's secrets. A key, a login and a database's password are apart even if equal."""
-    places = [held for secret in draft.secrets for held in _held_in(draft, secret)]
+    places = [held for secret in sketch.secrets for held in _held_in(sketch, secret)]
     of_databases = {held.value for held in places if held.kind is PasswordKind.DATABASE}
     groups: dict[tuple[str, PasswordKind], list[Held]] = {}
     for held in places:
         groups.setdefault((held.value, _purpose(held, is_databases=held.value in of_databases)), []).append(held)
     return [
-        Sample(value, purpose, group, frozenset(name for held in group for name in _readers(draft, held)))
+        Sample(value, purpose, group, frozenset(name for held in group for name in _readers(sketch, held)))
         for (value, purpose), group in groups.items()
     ]
 
@@ -89,39 +89,41 @@ def _purpose(held: Held, *, is_databases: bool) -> PasswordKind:
     return PasswordKind.LOGIN if held.kind is PasswordKind.PLAIN else held.kind
 
 
-def _variables(draft: Draft, secret: str) -> Mapping[str, str]:
+def _variables(sketch: Sketch, secret: str) -> Mapping[str, str]:
     if secret.endswith(ENV_SECRET):
-        return written_variables(decode(draft.secrets[secret]).replace("\r\n", "\n"))
-    return variables_of(env_text(secret, draft.secrets[secret]))
+        return written_variables(decode(sketch.secrets[secret]).replace("\r\n", "\n"))
+    return variables_of(env_text(secret, sketch.secrets[secret]))
 
 
-def _held_in(draft: Draft, secret: str) -> Iterator[Held]:
-    text = decode(draft.secrets[secret], "replace")
-    if secret.endswith(ENV_SECRET) or secret in draft.readers:
-        for name, value in _variables(draft, secret).items():
+def _held_in(sketch: Sketch, secret: str) -> Iterator[Held]:
+    text = decode(sketch.secrets[secret], "replace")
+    if secret.endswith(ENV_SECRET) or secret in sketch.readers:
+        for name, value in _variables(sketch, secret).items():
             is_marked = sample_mark(name, value).strip() in text
             for password in sorted(passwords_of(name, value)):
-                if is_marked or password in draft.published:
+                if is_marked or password in sketch.published:
                     yield Held(secret, name, password, _decoded(password, value), kind_of(name, value))
-    elif text.encode() == draft.secrets[secret] and "\0" not in text:
-        yield from _held_in_file(draft, secret, text)
+    elif text.encode() == sketch.secrets[secret] and "\0" not in text:
+        yield from _held_in_file(sketch, secret, text)
 
 
 def _decoded(password: str, whole: str) -> str:
     return unquote(password) if "://" in whole and password != whole else password
 
 
-def _held_in_file(draft: Draft, secret: str, text: str) -> Iterator[Held]:
+def _held_in_file(sketch: Sketch, secret: str, text: str) -> Iterator[Held]:
     """The samples in a file of settings, or the file itself if it has nothing but a password."""
-    path = absolute(draft.project.files.root, draft.origins[secret])
+    path = absolute(sketch.project.files.root, sketch.origins[secret])
     found = list(settings_passwords(text))
-    known = Published(draft.published.of_project.union(published_in_settings(path) if found else ()))
+    known = Published(sketch.published.of_project.union(published_in_settings(path) if found else ()))
     for name, context, (start, end) in found:
         if (password := text[start:end]) in known:
             kind = kind_of(name, context)
-            yield Held(secret, name or draft.origins[secret], password, _decoded(password, context), kind, (start, end))
+            yield Held(
+                secret, name or sketch.origins[secret], password, _decoded(password, context), kind, (start, end)
+            )
     if not found and len(words := text.split()) == 1 and (words[0] in known or committed_text(path) == text):
-        definitions = draft.project.document.section("secrets").items()
+        definitions = sketch.project.document.section("secrets").items()
         keys = [key for key, definition in definitions if definition.get("file") == path]
         names = (re.sub(r"\W", "_", name) for name in (*keys, posixpath.basename(path).partition(".")[0]))
         if name := next((name for name in names if is_password_variable(name, words[0])), ""):
@@ -129,16 +131,16 @@ def _held_in_file(draft: Draft, secret: str, text: str) -> Iterator[Held]:
             yield Held(secret, name, words[0], words[0], kind_of(name, words[0]), (start, start + len(words[0])))
 
 
-def _readers(draft: Draft, held: Held) -> Iterator[str]:
+def _readers(sketch: Sketch, held: Held) -> Iterator[str]:
     """The services that get a password from this place."""
-    project = draft.project
+    project = sketch.project
     is_dotenv = held.secret.endswith(ENV_SECRET)
-    path = absolute(project.files.root, draft.origins[held.secret])
+    path = absolute(project.files.root, sketch.origins[held.secret])
     for name, service in project.services.items():
         if is_dotenv:
-            gets_it = _refers(draft, name, held) or _reads_from_dotenv(project, name, held.name)
+            gets_it = _refers(sketch, name, held) or _reads_from_dotenv(project, name, held.name)
         else:
-            gets_it = _mounts(project, service, path) or name in draft.readers.get(held.secret, ())
+            gets_it = _mounts(project, service, path) or name in sketch.readers.get(held.secret, ())
         if gets_it:
             yield name
 
@@ -150,12 +152,12 @@ def _mounts(project: Project, service: Section, path: str) -> bool:
     return any(source and is_within(path, source) for source in sources)
 
 
-def _refers(draft: Draft, service: str, held: Held) -> bool:
+def _refers(sketch: Sketch, service: str, held: Held) -> bool:
     """Whether a service's variables, commands or secrets have the value of a variable of `.env`."""
-    definition = draft.project.services[service]
-    if any(f"${{{held.name}:?}}" in text for text in draft.supplied.get(service, {}).values()):
+    definition = sketch.project.services[service]
+    if any(f"${{{held.name}:?}}" in text for text in sketch.supplied.get(service, {}).values()):
         return True
-    secrets = (draft.project.document.section("secrets", one["source"]) for one in definition.get("secrets", ()))
+    secrets = (sketch.project.document.section("secrets", one["source"]) for one in definition.get("secrets", ()))
     if any(secret.get("environment") == held.name for secret in secrets):
         return True
     commands = [" ".join(definition.get(key, ())) for key in ("command", "entrypoint")]
@@ -186,25 +188,27 @@ def _reads_from_dotenv(project: Project, service: str, variable: str) -> bool:
     return is_own and not is_shadowed and (is_env_file or _mounts(project, definition, project.dotenv))
 
 
-def replace_samples(draft: Draft, values: Mapping[Held, str]) -> None:
-    """Write new passwords into the draft's secrets. The marks stay, since they tell updates the old values."""
+def replace_samples(sketch: Sketch, values: Mapping[Held, str]) -> None:
+    """Write new passwords into the sketch's secrets. The marks stay, since they tell updates the old values."""
     for secret in {held.secret for held in values}:
         own = {held: value for held, value in values.items() if held.secret == secret}
         if spans := {held.span: value for held, value in own.items() if held.span}:
-            draft.secrets[secret] = _edited(draft.secrets[secret].decode(), spans).encode()
+            sketch.secrets[secret] = _edited(sketch.secrets[secret].decode(), spans).encode()
         else:
-            draft.secrets[secret] = _with_variables(draft, secret, {(held.name, held.text): own[held] for held in own})
+            sketch.secrets[secret] = _with_variables(
+                sketch, secret, {(held.name, held.text): own[held] for held in own}
+            )
 
 
-def _with_variables(draft: Draft, secret: str, new: Mapping[tuple[str, str], str]) -> bytes:
+def _with_variables(sketch: Sketch, secret: str, new: Mapping[tuple[str, str], str]) -> bytes:
     """A file of variables with new passwords, by name and old text. A line of `.env` keeps its references."""
 
     def replaced(name: str, template: str) -> str:
         found = passwords_in(name, template)
         return _edited(template, {one.span: new[name, one.text] for one in found if (name, one.text) in new})
 
-    text = env_text(secret, draft.secrets[secret])
-    old = _variables(draft, secret)
+    text = env_text(secret, sketch.secrets[secret])
+    old = _variables(sketch, secret)
     lines = []
     changed = {}
     for line in text.lines:

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 
 from skep.installation.projects.containers import Container, find_containers
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import CHECK_CHOICES, Answers, Flag, Question
 from skep.installation.projects.routing import Route, find_listeners
+from skep.installation.projects.sketch import Sketch
 from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.bodies import has_job_mode
 
@@ -32,11 +32,11 @@ def check_warnings(project: Project, answers: Answers, route: Route | None) -> I
         )
 
 
-def take_checks(draft: Draft, answers: Answers) -> None:
+def take_checks(sketch: Sketch, answers: Answers) -> None:
     """Turn the chosen checks off in the user's file."""
     for name, is_kept in answers.checks.items():
         if not is_kept:
-            draft.own_section("services", name, "healthcheck")["disable"] = True
+            sketch.own_section("services", name, "healthcheck")["disable"] = True
 
 
 def _open_workers(project: Project, answers: Answers, route: Route | None) -> list[str]:

@@ -9,9 +9,9 @@ from pathlib import Path
 from skep.installation.checkout import git_output
 from skep.installation.projects.addresses import is_blank_address
 from skep.installation.projects.development import is_for_developers
-from skep.installation.projects.draft import Draft, KeptSecret
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.published import Published, committed_text, published_in_settings, sample_marks
+from skep.installation.projects.sketch import KeptSecret, Sketch
 from skep.model.folder import ENV_SECRET
 from skep.model.user_text import decode
 from skep.specs.compose.encrypted_values import sample_mark
@@ -54,16 +54,16 @@ class SecretChanges:
         marked = local.joined([*(line.text for line in local.lines), marks]).encode()
         return self._merged(self.stack + ENV_SECRET, kept or KeptSecret(b""), marked, files, path)
 
-    def merged_secrets(self, draft: Draft, absent: Collection[str]) -> dict[str, bytes]:
-        """The values that the draft's secrets get. `absent` are the files that this computer lacks."""
-        files = draft.project.files
-        values = dict(draft.secrets)
-        for name, local in draft.secrets.items():
+    def merged_secrets(self, sketch: Sketch, absent: Collection[str]) -> dict[str, bytes]:
+        """The values that the sketch's secrets get. `absent` are the files that this computer lacks."""
+        files = sketch.project.files
+        values = dict(sketch.secrets)
+        for name, local in sketch.secrets.items():
             if name.endswith(ENV_SECRET):
                 continue
-            file = draft.origins[name]
+            file = sketch.origins[name]
             path = absolute(files.root, file)
-            kept = draft.previous.secrets.get(name)
+            kept = sketch.previous.secrets.get(name)
             if kept is None:
                 self.notes.append(f"Encrypted {file} as the new secret {name}.")
             elif file in absent:

@@ -4,11 +4,11 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from skep.installation.projects.draft import RESET, Draft, Override
 from skep.installation.projects.images import text_of
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import KEEP, Answers, Flag, Question
 from skep.installation.projects.routing import find_listeners
+from skep.installation.projects.sketch import RESET, Override, Sketch
 from skep.model.docker.images import repository
 from skep.model.docker.traefik_labels import is_traefik
 from skep.model.user_text import decode
@@ -119,10 +119,10 @@ def kept_proxy(project: Project, answers: Answers) -> str:
     return next((name for name in kept if not _ONLY_ROUTES.fullmatch(_image_name(project.services[name]))), "")
 
 
-def take_left_out(draft: Draft) -> None:
+def take_left_out(sketch: Sketch) -> None:
     """Turn those services off, and let no other wait for them."""
-    for name in draft.project.turned_off:
-        draft.section("services", name)["profiles"] = Override([OFF])
-        for other, service in draft.project.services.items():
+    for name in sketch.project.turned_off:
+        sketch.section("services", name)["profiles"] = Override([OFF])
+        for other, service in sketch.project.services.items():
             if name in service.section("depends_on"):
-                draft.section("services", other, "depends_on")[name] = RESET
+                sketch.section("services", other, "depends_on")[name] = RESET

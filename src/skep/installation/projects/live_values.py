@@ -11,13 +11,13 @@ from typing import Any
 from skep.installation.projects.addresses import Addresses, find_addresses
 from skep.installation.projects.decisions import Decisions
 from skep.installation.projects.development import production_values
-from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
 from skep.installation.projects.images import text_of
 from skep.installation.projects.kept_secrets import env_text
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import Flag, Question
 from skep.installation.projects.seen_variables import mounted_variables, seen_variables
-from skep.installation.projects.trial import read_draft
+from skep.installation.projects.sketch import PASSWORDS_ORIGIN, Sketch
+from skep.installation.projects.trial import read_sketch
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
 from skep.specs.compose.reader import Stack
@@ -45,7 +45,7 @@ def address_questions(decisions: Decisions) -> Iterator[Question]:
         yield Question(Flag.ENV, text, ("VALUE",), name)
 
 
-def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> None:
+def take_live_values(sketch: Sketch, decisions: Decisions, defaults: Defaults) -> None:
     """Give each service the new values. Raises InvalidError."""
     addresses = find_addresses(decisions)
     own = decisions.answers.variables
@@ -55,26 +55,26 @@ def take_live_values(draft: Draft, decisions: Decisions, defaults: Defaults) -> 
         if addresses:
             values |= addresses.values(variables) | {name: own[name] for name, _ in addresses.unreachable(variables)}
         if addresses and place[1] == _ENVIRONMENT and place[0] in addresses.domains:
-            offered = _offered(draft.project, place[0], addresses)
+            offered = _offered(sketch.project, place[0], addresses)
             values |= {name: value for name, value in offered.items() if name not in variables}
         if place[1] == _ENVIRONMENT:  # an answer reaches no file in an image
-            written = draft.project.services.section(*place)
+            written = sketch.project.services.section(*place)
             values |= {name: own[name] for name in own if name in variables and name not in written}
         for name, value in values.items():
-            secrets, source = _source(draft, place[0], name)
+            secrets, source = _source(sketch, place[0], name)
             if name in own:
                 wanted[place, name] = own[name]
             elif source not in own:
                 wanted[place, name] = value
-                draft.live_values[name] = value
-                _set_in_secrets(draft, secrets if place[1] == _ENVIRONMENT else (), source, value)
+                sketch.live_values[name] = value
+                _set_in_secrets(sketch, secrets if place[1] == _ENVIRONMENT else (), source, value)
     if addresses:
-        draft.warnings += _hidden_address_warnings(decisions, addresses)
-    present = dict(_stack_variables(read_draft(draft, defaults))) if wanted else {}
+        sketch.warnings += _hidden_address_warnings(decisions, addresses)
+    present = dict(_stack_variables(read_sketch(sketch, defaults))) if wanted else {}
     for (place, name), value in wanted.items():
-        is_in_file = place[1] == _ENVIRONMENT and name in mounted_variables(draft.project, place[0])
+        is_in_file = place[1] == _ENVIRONMENT and name in mounted_variables(sketch.project, place[0])
         if present.get(place, {}).get(name, value if is_in_file else None) != value:
-            draft.own_section("services", *place)[name] = f"${{{name}}}" if name in own else value
+            sketch.own_section("services", *place)[name] = f"${{{name}}}" if name in own else value
 
 
 def _offered(project: Project, service: str, addresses: Addresses) -> dict[str, str]:
@@ -96,21 +96,21 @@ def _hidden_address_warnings(decisions: Decisions, addresses: Addresses) -> Iter
         yield f"check whether the domain must replace localhost in {', '.join(sorted(names))}"
 
 
-def _source(draft: Draft, service: str, name: str) -> tuple[list[str], str]:
+def _source(sketch: Sketch, service: str, name: str) -> tuple[list[str], str]:
     """The secrets from which a service's variable may come, and its name in them."""
-    environment = draft.project.services.section(service, _ENVIRONMENT)
-    dotenv = draft.name + ENV_SECRET
+    environment = sketch.project.services.section(service, _ENVIRONMENT)
+    dotenv = sketch.name + ENV_SECRET
     if name in environment and environment.at(name).path:
         reference = _REFERENCE.fullmatch(environment.at(name).template.removeprefix(f"{name}="))
         return ([dotenv], reference[1]) if reference else ([], name)
-    files = [dotenv, *(secret for secret, services in draft.readers.items() if service in services)]
-    return [one for one in files if name in env_text(one, draft.secrets.get(one, b"")).names()], name
+    files = [dotenv, *(secret for secret, services in sketch.readers.items() if service in services)]
+    return [one for one in files if name in env_text(one, sketch.secrets.get(one, b"")).names()], name
 
 
-def _set_in_secrets(draft: Draft, secrets: Iterable[str], name: str, value: str) -> None:
+def _set_in_secrets(sketch: Sketch, secrets: Iterable[str], name: str, value: str) -> None:
     for secret in secrets:
-        draft.secrets[secret] = env_text(secret, draft.secrets.get(secret, b"")).changed({name: value}).encode()
-        draft.origins.setdefault(secret, PASSWORDS_ORIGIN)
+        sketch.secrets[secret] = env_text(secret, sketch.secrets.get(secret, b"")).changed({name: value}).encode()
+        sketch.origins.setdefault(secret, PASSWORDS_ORIGIN)
 
 
 def _stack_variables(stack: Stack) -> Iterator[tuple[_Place, Mapping[str, str]]]:

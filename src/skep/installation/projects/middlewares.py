@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from skep.installation.projects.draft import RESET, Draft, Override
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import DROP, KEEP, Answers, Flag, Question
+from skep.installation.projects.sketch import RESET, Override, Sketch
 from skep.model.docker.traefik_labels import Middleware, Router, is_routing_label, is_traefik, other_guards, routers_in
 from skep.model.errors import RefusedError
 from skep.specs.compose.password_texts import passwords_in
@@ -56,11 +56,11 @@ def middleware_questions(project: Project, answers: Answers) -> Iterator[Questio
                 yield Question(Flag.MIDDLEWARE, text, (KEEP, DROP), name)
 
 
-def take_middlewares(draft: Draft, answers: Answers) -> None:
+def take_middlewares(sketch: Sketch, answers: Answers) -> None:
     """Replace the routers in the labels of each service with a domain."""
-    known = _all_labels(draft.project)
-    for service in _routed(draft.project, answers):
-        uses = _uses(draft.project, service, answers.routes[service])
+    known = _all_labels(sketch.project)
+    for service in _routed(sketch.project, answers):
+        uses = _uses(sketch.project, service, answers.routes[service])
         names = []
         definitions = []
         for use in (use for use in uses if answers.of(Flag.MIDDLEWARE).get(use.middleware.name) != DROP):
@@ -72,23 +72,23 @@ def take_middlewares(draft: Draft, answers: Answers) -> None:
             names.append(name)
             for setting, label in use.middleware.labels.items():
                 definitions.append(f"traefik.http.middlewares.{name}.{escaped(setting)}={_written(known, label)}")
-        _replace_labels(draft, service, definitions)
+        _replace_labels(sketch, service, definitions)
         if names:
-            draft.section("services", service, EXTENSION)["middlewares"] = names
+            sketch.section("services", service, EXTENSION)["middlewares"] = names
 
 
-def _replace_labels(draft: Draft, service: str, definitions: Sequence[str]) -> None:
+def _replace_labels(sketch: Sketch, service: str, definitions: Sequence[str]) -> None:
     """Remove the routers that have middlewares or would compete with the domain's, and add the definitions."""
-    of_containers = draft.project.services.section(service, "labels")
+    of_containers = sketch.project.services.section(service, "labels")
     if other_guards(of_containers) or any(router.middlewares for router in routers_in(of_containers, {})):
         stale = (label for label in of_containers if is_routing_label(label) or _is_definition(label))
-        draft.section("services", service)["labels"] = dict.fromkeys(stale, RESET)
-    own = draft.project.services.section(service, "deploy", "labels")
+        sketch.section("services", service)["labels"] = dict.fromkeys(stale, RESET)
+    own = sketch.project.services.section(service, "deploy", "labels")
     if any(map(is_routing_label, own)):
         kept = [f"{escaped(label)}={_written(own, label)}" for label in own if not is_routing_label(label)]
-        draft.section("services", service, "deploy")["labels"] = Override([*kept, *definitions])
+        sketch.section("services", service, "deploy")["labels"] = Override([*kept, *definitions])
     elif definitions:
-        draft.section("services", service, "deploy")["labels"] = list(definitions)
+        sketch.section("services", service, "deploy")["labels"] = list(definitions)
 
 
 def _is_definition(label: str) -> bool:

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.installation.projects.containers import SYSTEM_FOLDERS, Container, find_containers, source_of, target_of
-from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.encryption import is_confidential
 from skep.installation.projects.images import CODE_FILE, context_of
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import Answers, Flag, MountKind, Question
 from skep.installation.projects.settings_secrets import needs_secret, secret_mounts
+from skep.installation.projects.sketch import Override, Sketch, as_written
 from skep.model.databases.databases import is_within
 from skep.model.databases.servers.postgres import POSTGRES_HOME
 from skep.model.errors import RefusedError, did_you_mean
@@ -154,29 +154,29 @@ def host_path_questions(project: Project, answers: Answers) -> Iterator[Question
             yield Question(Flag.MOUNT, text, _HOST_KINDS, path)
 
 
-def take_mounts(draft: Draft, answers: Answers) -> None:
+def take_mounts(sketch: Sketch, answers: Answers) -> None:
     """Copy the mounted settings, and correct the `volumes` of the services. Raises RefusedError."""
-    containers = find_containers(draft.project, answers)
-    for name, service in draft.project.services.items():
+    containers = find_containers(sketch.project, answers)
+    for name, service in sketch.project.services.items():
         mounts = service.get("volumes", ())
         added = answers.volumes.get(name, {})
-        kept = [mount for mount in mounts if not _is_replaced(draft, name, mount, added)]
+        kept = [mount for mount in mounts if not _is_replaced(sketch, name, mount, added)]
         kept = [mount for mount in kept if not _shields_packages(mount, containers[name])]
-        corrected = [entry for mount in kept for entry in _corrected(draft, name, mount, answers)]
-        new = [_added_entry(draft, source, target) for target, source in sorted(added.items())]
-        new += _nested_entries(draft, kept, answers, taken=added)
-        if corrected != [_entry(draft, mount) for mount in mounts]:
-            draft.section("services", name)["volumes"] = Override([*corrected, *new])
+        corrected = [entry for mount in kept for entry in _corrected(sketch, name, mount, answers)]
+        new = [_added_entry(sketch, source, target) for target, source in sorted(added.items())]
+        new += _nested_entries(sketch, kept, answers, taken=added)
+        if corrected != [_entry(sketch, mount) for mount in mounts]:
+            sketch.section("services", name)["volumes"] = Override([*corrected, *new])
         elif new:
-            draft.section("services", name).setdefault("volumes", []).extend(new)
-    for name, service in draft.project.document.section("disabled").items():
-        if name not in draft.project.turned_off and any(RELATIVE in mount for mount in service.get("volumes", ())):
-            draft.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
+            sketch.section("services", name).setdefault("volumes", []).extend(new)
+    for name, service in sketch.project.document.section("disabled").items():
+        if name not in sketch.project.turned_off and any(RELATIVE in mount for mount in service.get("volumes", ())):
+            sketch.warnings.append(f"before you enable {name}, correct its mounts: their files are not copied")
 
 
-def _nested_entries(draft: Draft, mounts: Sequence[Section], answers: Answers, taken: Iterable[str]) -> list[str]:
+def _nested_entries(sketch: Sketch, mounts: Sequence[Section], answers: Answers, taken: Iterable[str]) -> list[str]:
     """The mounts that show a service the volumes of paths inside its own, as in `./data/images` inside `./data`."""
-    project = draft.project
+    project = sketch.project
     data = [*answers.empty_folders, *(path for path, kind in answers.mounts.items() if kind is MountKind.DATA)]
     targets = {*taken, *map(target_of, mounts)}
     entries = {}
@@ -184,23 +184,23 @@ def _nested_entries(draft: Draft, mounts: Sequence[Section], answers: Answers, t
         outer = project.files.relative(mount["source"])
         for inner in sorted(path for path in data if outer in data and path.startswith(f"{outer}/")):
             if (target := posixpath.join(target_of(mount), posixpath.relpath(inner, outer))) not in targets:
-                entries[target] = _added_entry(draft, f"./{inner}", target) + (":ro" if mount.get("read_only") else "")
+                entries[target] = _added_entry(sketch, f"./{inner}", target) + (":ro" if mount.get("read_only") else "")
     return list(entries.values())
 
 
-def _is_replaced(draft: Draft, service: str, mount: Section, added: Mapping[str, str]) -> bool:
+def _is_replaced(sketch: Sketch, service: str, mount: Section, added: Mapping[str, str]) -> bool:
     """Whether an added volume takes the place of a project's mount, and warn if that is unexpected."""
     target = target_of(mount)
-    source = source_of(draft.project, mount)
+    source = source_of(sketch.project, mount)
     if target in added:
         if source not in ("", added[target]):
             cause = "a new volume would hide its data"
-            draft.warnings.append(f"{service} keeps {added[target]} at {target}, in place of {source}: {cause}")
+            sketch.warnings.append(f"{service} keeps {added[target]} at {target}, in place of {source}: {cause}")
         return True
     moved = [place for place in added if added[place] == source and is_within(place, POSTGRES_HOME)]
     if moved and is_within(target, POSTGRES_HOME):
         cause = "this version of PostgreSQL needs it there"
-        draft.warnings.append(f"{service} mounts {source} at {moved[0]}, in place of {target}: {cause}")
+        sketch.warnings.append(f"{service} mounts {source} at {moved[0]}, in place of {target}: {cause}")
         return True
     return False
 
@@ -216,43 +216,43 @@ def _shields_packages(mount: Section, container: Container) -> bool:
     return is_anonymous and is_in_code and posixpath.basename(target) in _BUILT_FOLDERS
 
 
-def _added_entry(draft: Draft, source: str, target: str) -> str:
+def _added_entry(sketch: Sketch, source: str, target: str) -> str:
     """Declare an added volume, and return its mount."""
     if source.startswith("./"):
-        source = draft.place(absolute(draft.project.files.root, source))
-        draft.section("volumes", path_key(source))
-    elif source not in draft.project.document.section("volumes"):
-        draft.section("volumes", source)
+        source = sketch.place(absolute(sketch.project.files.root, source))
+        sketch.section("volumes", path_key(source))
+    elif source not in sketch.project.document.section("volumes"):
+        sketch.section("volumes", source)
     return escaped(f"{source}:{target}")
 
 
-def _corrected(draft: Draft, service: str, mount: Section, answers: Answers) -> list[object]:
+def _corrected(sketch: Sketch, service: str, mount: Section, answers: Answers) -> list[object]:
     """The entries that replace a mount."""
     if answers.mounts.get(on_host := _host_path(mount)) is MountKind.DATA:
-        entry = _added_entry(draft, f"./{_HOST_VOLUMES}{on_host}", target_of(mount))
+        entry = _added_entry(sketch, f"./{_HOST_VOLUMES}{on_host}", target_of(mount))
         return [f"{entry}:ro" if mount.get("read_only") else entry]
     if RELATIVE not in mount:
-        return [_entry(draft, mount)]
-    project = draft.project
+        return [_entry(sketch, mount)]
+    project = sketch.project
     path = project.files.relative(mount["source"])
     kinds = answers.mounts
     if path in answers.empty_folders:
-        return [_entry(draft, mount)]
+        return [_entry(sketch, mount)]
     if kinds.get(path) is MountKind.CODE:
-        return _dotenv_entries(draft, service, mount) if path in answers.dotenv_mounts else []
+        return _dotenv_entries(sketch, service, mount) if path in answers.dotenv_mounts else []
     if kinds.get(path) is MountKind.DATA:
-        draft.section("volumes", path_key(draft.place(mount["source"])))
-        return [_entry(draft, mount)]
-    return _take_settings(draft, service, mount, kinds)
+        sketch.section("volumes", path_key(sketch.place(mount["source"])))
+        return [_entry(sketch, mount)]
+    return _take_settings(sketch, service, mount, kinds)
 
 
-def _dotenv_entries(draft: Draft, service: str, mount: Section) -> list[object]:
+def _dotenv_entries(sketch: Sketch, service: str, mount: Section) -> list[object]:
     """A mount of the `.env` in a dropped folder, which many programs read themselves."""
     dotenv = posixpath.join(mount["source"], ENV_FILE)
-    if any(source["path"] == dotenv for source in draft.project.env_files[service]):
+    if any(source["path"] == dotenv for source in sketch.project.env_files[service]):
         return []
     target = posixpath.join(mount.get("target", ""), ENV_FILE)
-    return _take_settings(draft, service, Section(mount.place, source=dotenv, target=target), {})
+    return _take_settings(sketch, service, Section(mount.place, source=dotenv, target=target), {})
 
 
 def _is_kept_from_git(project: Project, path: str, content: bytes) -> bool:
@@ -260,9 +260,9 @@ def _is_kept_from_git(project: Project, path: str, content: bytes) -> bool:
     return bool(content) and not content.startswith(b"#!") and project.files.is_ignored(path)
 
 
-def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> list[object]:
+def _take_settings(sketch: Sketch, service: str, mount: Section, kinds: Kinds) -> list[object]:
     """Copy the files of a mount, and return its entries. Each confidential file gets its own, of a secret."""
-    project = draft.project
+    project = sketch.project
     paths = _settings_files(project, mount["source"], kinds)
     others = [other.get("target", "") for other in project.services[service]["volumes"] if other is not mount]
     entries: list[object] = []
@@ -271,15 +271,15 @@ def _take_settings(draft: Draft, service: str, mount: Section, kinds: Kinds) -> 
         target = posixpath.normpath(posixpath.join(mount.get("target", ""), posixpath.relpath(path, mount["source"])))
         content = _settings_content(project, service, mount, path, target)
         is_secret = is_confidential(project, path, content, target) or _is_kept_from_git(project, path, content)
-        if not (is_secret or needs_secret(draft, path, content)):
-            draft.copy(path, content)
+        if not (is_secret or needs_secret(sketch, path, content)):
+            sketch.copy(path, content)
             has_copies = True
         elif target not in others:
-            entries += secret_mounts(draft, service, path, content, target)
+            entries += secret_mounts(sketch, service, path, content, target)
     if paths and not has_copies:
         return entries
     is_folder = paths != [mount["source"]]
-    return [_read_only_entry(draft, mount) if is_folder else _entry(draft, mount), *entries]
+    return [_read_only_entry(sketch, mount) if is_folder else _entry(sketch, mount), *entries]
 
 
 def _settings_content(project: Project, service: str, mount: Section, path: str, target: str) -> bytes:
@@ -304,9 +304,9 @@ def _settings_content(project: Project, service: str, mount: Section, path: str,
         raise RefusedError(f"{name} {fault}. Make that change in the project") from error
 
 
-def _read_only_entry(draft: Draft, mount: Section) -> object:
+def _read_only_entry(sketch: Sketch, mount: Section) -> object:
     """The mount of a folder of settings, which the answer has made read-only."""
-    entry = _entry(draft, mount)
+    entry = _entry(sketch, mount)
     if mount.get("read_only"):
         return entry
     if isinstance(entry, dict):
@@ -330,9 +330,9 @@ def _settings_files(project: Project, source: str, kinds: Kinds) -> list[str]:
     return [path for path in found if not any(is_within(files.relative(path), folder) for folder in data)]
 
 
-def _entry(draft: Draft, mount: Section) -> object:
+def _entry(sketch: Sketch, mount: Section) -> object:
     """An unchanged mount, as `compose.yaml` must write it."""
-    source = escaped(draft.place(mount["source"])) if RELATIVE in mount else ""
+    source = escaped(sketch.place(mount["source"])) if RELATIVE in mount else ""
     keeps_source = not source or source == mount[RELATIVE].rstrip("/")
     if mount.place.template and keeps_source:
         return mount.place.template

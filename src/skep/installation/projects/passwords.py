@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, count
 
-from skep.installation.projects.draft import Draft
+from skep.installation.projects.sketch import Sketch
 from skep.model.user_text import decode
 from skep.specs.compose.encrypted_values import sample_mark
 from skep.specs.compose.env_files import DOTENV_ENTRY
@@ -65,32 +65,32 @@ class _Use:
         return " ".join([scalar.name, scheme[0] if scheme else scalar.command + scalar.text[:20], self.default_of])
 
 
-def replace_passwords(draft: Draft, variables: Mapping[str, str]) -> Replacement:
-    """Choose a variable for each password, and note it in the draft. `variables` are those of `.env`."""
-    project = draft.project
+def replace_passwords(sketch: Sketch, variables: Mapping[str, str]) -> Replacement:
+    """Choose a variable for each password, and note it in the sketch. `variables` are those of `.env`."""
+    project = sketch.project
     files = {
         path: ComposeText(decode(content, "replace"))
         for path, content in project.texts.items()
         if path not in project.variable_files
     }
-    uses = _convertible(draft, files, variables)
-    chooser = _Chooser(uses, variables, _taken_names(draft, files), draft.previous.passwords)
+    uses = _convertible(sketch, files, variables)
+    chooser = _Chooser(uses, variables, _taken_names(sketch, files), sketch.previous.passwords)
     chosen = chooser.choose()
-    draft.passwords = {use.position: chosen[use] for use in uses}
+    sketch.passwords = {use.position: chosen[use] for use in uses}
     dotenv = decode(project.texts.get(project.dotenv, b"")).replace("\r\n", "\n")
     if differing := sorted(chooser.differing(dotenv)):
-        draft.warnings.append(f"the stack keeps its own {', '.join(differing)}: the project's files have other values")
+        sketch.warnings.append(f"the stack keeps its own {', '.join(differing)}: the project's files have other values")
     texts = {}
     for path in dict.fromkeys(use.path for use in uses):
         text = files[path].replaced({use.written: chosen[use] for use in uses if use.path == path})
         texts[path] = text.encode()
-    draft.warnings += _remainders(draft, files, texts, chosen)
+    sketch.warnings += _remainders(sketch, files, texts, chosen)
     return Replacement(texts, chooser.added)
 
 
-def _convertible(draft: Draft, files: Mapping[str, ComposeText], variables: Mapping[str, str]) -> list[_Use]:
+def _convertible(sketch: Sketch, files: Mapping[str, ComposeText], variables: Mapping[str, str]) -> list[_Use]:
     """The passwords whose replacement changes no service. Those that an older stack has in the clear stay."""
-    copies = (ComposeText(decode(content, "replace")) for content in draft.previous.copies.values())
+    copies = (ComposeText(decode(content, "replace")) for content in sketch.previous.copies.values())
     old = [written for copy in copies for written in copy.passwords()]
     old_positions = {written.position for written in old}
     old_values = {written.value for written in old}
@@ -105,9 +105,11 @@ def _convertible(draft: Draft, files: Mapping[str, ComposeText], variables: Mapp
             if is_safe or _keeps_values(file, [written], variables):
                 uses.append(_Use(path, written.position + (f"#{number}" if number > 1 else ""), written))
             else:
-                place = f"{posixpath.normpath(draft.place(path))}:{written.scalar.node.line}"
-                advice = f"move it to a variable by hand, with `skep env set {draft.name} NAME`"
-                draft.warnings.append(f"the password at {place} stays unencrypted, since its text is unusual: {advice}")
+                place = f"{posixpath.normpath(sketch.place(path))}:{written.scalar.node.line}"
+                advice = f"move it to a variable by hand, with `skep env set {sketch.name} NAME`"
+                sketch.warnings.append(
+                    f"the password at {place} stays unencrypted, since its text is unusual: {advice}"
+                )
     return uses
 
 
@@ -120,9 +122,9 @@ def _keeps_values(file: ComposeText, passwords: Sequence[WrittenPassword], varia
     return ComposeText(file.replaced(names)).values({**variables, **values}) == file.values(variables)
 
 
-def _taken_names(draft: Draft, files: Mapping[str, ComposeText]) -> Counter[str]:
+def _taken_names(sketch: Sketch, files: Mapping[str, ComposeText]) -> Counter[str]:
     """The names that would change a service if `.env` gained them, with the number of their uses."""
-    project = draft.project
+    project = sketch.project
     names = Counter(name for file in files.values() for name in file.used_names())
     for path in project.variable_files.intersection(project.texts):
         text = decode(project.texts[path], "replace").replace("\r", "\n")
@@ -235,7 +237,7 @@ def _as_name(text: str) -> str:
 
 
 def _remainders(
-    draft: Draft, files: Mapping[str, ComposeText], texts: Mapping[str, bytes], chosen: Mapping[_Use, str]
+    sketch: Sketch, files: Mapping[str, ComposeText], texts: Mapping[str, bytes], chosen: Mapping[_Use, str]
 ) -> Iterator[str]:
     """Warn where the value of a new variable still stands in a copy, unless it is also the name of something."""
     copies = {path: ComposeText(texts[path].decode()) if path in texts else file for path, file in files.items()}
@@ -250,6 +252,6 @@ def _remainders(
         for path, copy in copies.items():
             lines = [str(number) for number, line in enumerate(copy.text.split("\n"), 1) if pattern.search(line)]
             if lines:
-                place = f"{posixpath.normpath(draft.place(path))}:{','.join(lines)}"
+                place = f"{posixpath.normpath(sketch.place(path))}:{','.join(lines)}"
                 advice = f"if it is the password there, write ${{{name}}} in the project's file, or change both"
                 yield f"the value of {name} also stands unencrypted at {place}: {advice}"

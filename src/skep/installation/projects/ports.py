@@ -9,11 +9,11 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from itertools import groupby
 
-from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import ASK, CLOSED, OPEN, Answers, Flag, Question, require_subjects
 from skep.installation.projects.routing import MAIL_PORTS, NOT_HTTP, Route
 from skep.installation.projects.seen_variables import seen_variables
+from skep.installation.projects.sketch import Override, Sketch, as_written
 from skep.model.databases.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.domains.domains import split_domain
@@ -154,11 +154,11 @@ def settle_ports(project: Project, answers: Answers, stored: Answers, defaults: 
     return replace(answers, replies={**answers.replies, Flag.PUBLISH: replies})
 
 
-def take_ports(draft: Draft, answers: Answers) -> None:
+def take_ports(sketch: Sketch, answers: Answers) -> None:
     """Leave the services only the ports that the answers do not close."""
     replies = answers.of(Flag.PUBLISH)
-    for name, group in groupby(_entries(draft.project.services), key=lambda entry: entry.service):
-        service = draft.project.services[name]
+    for name, group in groupby(_entries(sketch.project.services), key=lambda entry: entry.service):
+        service = sketch.project.services[name]
         project_has: list[object] = []
         stack_has: list[object] = []
         for entry in group:
@@ -169,7 +169,7 @@ def take_ports(draft: Draft, answers: Answers) -> None:
                     stack_has.append(_public_entry(port, service) if reply == OPEN else _entry(port))
         if stack_has != project_has:  # a range with a variable is one entry
             unique = [one for index, one in enumerate(stack_has) if one not in stack_has[:index]]
-            draft.section("services", name)["ports"] = Override(unique)
+            sketch.section("services", name)["ports"] = Override(unique)
 
 
 def _is_tcp(port: Section) -> bool:

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from skep.installation.projects.containers import target_of
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import KEEP, Answers, Flag, Question
+from skep.installation.projects.sketch import Sketch
 from skep.model.databases.databases import is_within
 from skep.model.databases.servers.postgres import FORMER_DATA
 from skep.specs.compose.mounts import RELATIVE
@@ -67,7 +67,7 @@ def with_versions(project: Project, answers: Answers) -> Project:
     return replace(project, document=document, pinned=tuple(pinned))
 
 
-def take_versions(draft: Draft) -> None:
+def take_versions(sketch: Sketch) -> None:
     """Write the images with their versions."""
-    for name in draft.project.pinned:
-        draft.section("services", name)["image"] = escaped(draft.project.services[name]["image"])
+    for name in sketch.project.pinned:
+        sketch.section("services", name)["image"] = escaped(sketch.project.services[name]["image"])

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 
 from skep.installation.add_record import node_value, parse_mapping
 from skep.installation.projects.containers import find_containers
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.images import text_of, yaml_scalar
 from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.questions import NO_RELEASE, Answers, Flag, Question
+from skep.installation.projects.sketch import Sketch
 from skep.model.errors import RefusedError, did_you_mean
 from skep.specs.compose.release_jobs import KEY
 from skep.specs.compose.shapes import EXTENSION
@@ -51,10 +51,10 @@ def release_warnings(project: Project, answers: Answers) -> Iterator[str]:
         yield f"nothing runs the release command of {release.file}. To run it, give {services[0]} `{keys}`"
 
 
-def take_release(draft: Draft, answers: Answers) -> None:
+def take_release(sketch: Sketch, answers: Answers) -> None:
     """Write the chosen command into the user's file."""
-    if answers.release not in ("", NO_RELEASE) and (release := _find_release(draft.project)):
-        draft.own_section("services", answers.release, EXTENSION)[KEY] = escaped(release.command)
+    if answers.release not in ("", NO_RELEASE) and (release := _find_release(sketch.project)):
+        sketch.own_section("services", answers.release, EXTENSION)[KEY] = escaped(release.command)
 
 
 def _candidates(project: Project, answers: Answers) -> list[str]:

@@ -13,10 +13,10 @@ from collections.abc import Iterator, Sequence
 
 from skep.installation.projects.containers import runs_server
 from skep.installation.projects.development import fixed_settings, open_debuggers
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.held_samples import Held, Sample, find_samples, replace_samples
 from skep.installation.projects.published import committed_text
 from skep.installation.projects.questions import KEEP, REPLACE, Answers, Flag, Question, require_subjects
+from skep.installation.projects.sketch import Sketch
 from skep.installation.projects.supplied import has_url, supply_password
 from skep.installation.projects.variables import is_stand_in
 from skep.model.errors import RefusedError, did_you_mean
@@ -40,26 +40,26 @@ _ALL_CLASSES = "Aa1-"
 """Satisfies a server that demands capitals, digits and signs. It needs no escape in a URL or a shell."""
 
 
-def supply_database_urls(draft: Draft, answers: Answers) -> None:
+def supply_database_urls(sketch: Sketch, answers: Answers) -> None:
     """Fill each empty variable such as `DATABASE_URL`, if exactly one database has no client with its password."""
-    project = draft.project
-    samples = find_samples(draft)
-    lonely = [one for one in samples if _is_only_servers(draft, one) and one.services and _doubt(draft, one, samples)]
+    project = sketch.project
+    samples = find_samples(sketch)
+    lonely = [one for one in samples if _is_only_servers(sketch, one) and one.services and _doubt(sketch, one, samples)]
     usable = [one for one in lonely if has_url(project, one) and not _own_reply(one, answers)]
     for name, service in project.services.items() if len(usable) == 1 else ():
         for variable, value in service.section("environment").items():
             is_empty = not value and variable not in answers.variables
             if is_empty and _DATABASE_URL.fullmatch(variable) and not runs_server(project, name):
-                supply_password(draft, name, variable, usable[0])
+                supply_password(sketch, name, variable, usable[0])
 
 
-def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:
+def sample_questions(sketch: Sketch, answers: Answers) -> Iterator[Question]:
     """The question about all samples, and one for each that cannot be replaced unasked. Raises RefusedError."""
-    samples = find_samples(draft)
+    samples = find_samples(sketch)
     replies = answers.of(Flag.SAMPLES)
     known = [
         *(name for sample in samples for name in sample.names),
-        *(one.name for one in (*fixed_settings(draft.project), *open_debuggers(draft.project, answers))),
+        *(one.name for one in (*fixed_settings(sketch.project), *open_debuggers(sketch.project, answers))),
     ]
     require_subjects(Flag.SAMPLES, replies, known, "sample password")
     undecided = [sample for sample in samples if _matters(sample) and not _own_reply(sample, answers)]
@@ -71,8 +71,8 @@ def sample_questions(draft: Draft, answers: Answers) -> Iterator[Question]:
         )
         yield Question(Flag.SAMPLES, text, (REPLACE, KEEP), likely=REPLACE)
     for sample in undecided if replies.get("") == REPLACE else ():
-        if text := _doubt(draft, sample, samples):
-            is_servers = _is_only_servers(draft, sample)
+        if text := _doubt(sketch, sample, samples):
+            is_servers = _is_only_servers(sketch, sample)
             choices = ("SERVICE:VARIABLE", KEEP, REPLACE) if is_servers else (REPLACE, KEEP)
             yield Question(Flag.SAMPLES, text, choices, sample.names[0])
 
@@ -86,14 +86,14 @@ def _own_reply(sample: Sample, answers: Answers) -> str:
     return next((replies[name] for name in sample.names if name in replies), "")
 
 
-def _is_only_servers(draft: Draft, sample: Sample) -> bool:
+def _is_only_servers(sketch: Sketch, sample: Sample) -> bool:
     is_databases = sample.purpose is PasswordKind.DATABASE
-    return is_databases and all(runs_server(draft.project, name) for name in sample.services)
+    return is_databases and all(runs_server(sketch.project, name) for name in sample.services)
 
 
-def _doubt(draft: Draft, sample: Sample, samples: Sequence[Sample]) -> str:
+def _doubt(sketch: Sketch, sample: Sample, samples: Sequence[Sample]) -> str:
     """The question about a sample whose other side the project does not show, or ""."""
-    project = draft.project
+    project = sketch.project
     name = sample.names[0]
     holders = listing(sorted(sample.services))
     if sample.kinds == {PasswordKind.TOKEN} and not is_well_known(sample.value):
@@ -104,7 +104,7 @@ def _doubt(draft: Draft, sample: Sample, samples: Sequence[Sample]) -> str:
     if sample.services <= servers:
         # A server's further passwords, such as that of root, are its own.
         related = (other for other in samples if other.purpose is sample.purpose and other.services & sample.services)
-        if not _has_unknown_client(draft, sample, servers) or any(other.services - servers for other in related):
+        if not _has_unknown_client(sketch, sample, servers) or any(other.services - servers for other in related):
             return ""
         return (
             f"Only {holders} gets {name}, so a new value would lock the application out. Which variable gives it the "
@@ -118,9 +118,9 @@ def _doubt(draft: Draft, sample: Sample, samples: Sequence[Sample]) -> str:
     )
 
 
-def _has_unknown_client(draft: Draft, sample: Sample, servers: set[str]) -> bool:
+def _has_unknown_client(sketch: Sketch, sample: Sample, servers: set[str]) -> bool:
     """Whether an application may log in with this sample, although none is seen to get a password of its server."""
-    environments = {name: service.section("environment") for name, service in draft.project.services.items()}
+    environments = {name: service.section("environment") for name, service in sketch.project.services.items()}
     own = [environments[server] for server in sample.services]
     if any(variables.get("POSTGRES_HOST_AUTH_METHOD") == "trust" for variables in own):
         return False
@@ -130,16 +130,16 @@ def _has_unknown_client(draft: Draft, sample: Sample, servers: set[str]) -> bool
     return bool(environments.keys() - servers) and not any(other in value for other in others for value in values)
 
 
-def take_samples(draft: Draft, answers: Answers) -> None:
+def take_samples(sketch: Sketch, answers: Answers) -> None:
     """Replace the samples of a new stack, and list the kept ones in the user's file. Raises RefusedError."""
-    for sample in find_samples(draft):
+    for sample in find_samples(sketch):
         if ":" in (reply := _own_reply(sample, answers)):
             service, _, variable = reply.partition(":")
-            if service not in (services := draft.project.services):
+            if service not in (services := sketch.project.services):
                 hint = did_you_mean(service, services)
                 raise RefusedError(f"{Flag.SAMPLES}: the project has no service {service}{hint}")
-            supply_password(draft, service, variable, sample)
-    samples = find_samples(draft)
+            supply_password(sketch, service, variable, sample)
+    samples = find_samples(sketch)
     values: dict[Held, str] = {}
     kept: list[Held] = []
     for sample in samples:
@@ -149,13 +149,13 @@ def take_samples(draft: Draft, answers: Answers) -> None:
             kept += sample.places if _matters(sample) else ()
         elif reply or ("" in answers.of(Flag.SAMPLES) and _can_generate(sample, samples)):
             values |= dict.fromkeys(sample.places, new_value(sample))
-            _note_replaced(draft, sample)
+            _note_replaced(sketch, sample)
         elif _matters(sample):
-            draft.warnings.append(_signed_warning(sample))
-    replace_samples(draft, values)
+            sketch.warnings.append(_signed_warning(sample))
+    replace_samples(sketch, values)
     if names := sorted({held.name for held in kept if not held.span}):
-        draft.own_section(EXTENSION)[KEEP_SAMPLES] = names
-    draft.warnings += _file_warnings(draft, samples, {held.secret for held in (*values, *kept)})
+        sketch.own_section(EXTENSION)[KEEP_SAMPLES] = names
+    sketch.warnings += _file_warnings(sketch, samples, {held.secret for held in (*values, *kept)})
 
 
 def _require_value(sample: Sample) -> None:
@@ -207,22 +207,24 @@ def _base64_key() -> str:
     return key
 
 
-def _note_replaced(draft: Draft, sample: Sample) -> None:
+def _note_replaced(sketch: Sketch, sample: Sample) -> None:
     if not sample.services:
         return
-    draft.replaced += (name for name in sample.names if name not in draft.replaced)
+    sketch.replaced += (name for name in sample.names if name not in sketch.replaced)
     for held in sample.places if sample.purpose is PasswordKind.LOGIN else ():
         command = shlex.join(["skep", "secret", "get", held.secret])
-        draft.logins.setdefault(held.name, command if held.span else f"{command} | grep {shlex.quote(held.name + '=')}")
+        sketch.logins.setdefault(
+            held.name, command if held.span else f"{command} | grep {shlex.quote(held.name + '=')}"
+        )
 
 
-def _file_warnings(draft: Draft, samples: Sequence[Sample], settled: set[str]) -> Iterator[str]:
+def _file_warnings(sketch: Sketch, samples: Sequence[Sample], settled: set[str]) -> Iterator[str]:
     """Name the whole files that the project has published, and that no answer has covered, such as a private key."""
     named = {held.secret for sample in samples for held in sample.places}
-    for secret in sorted(draft.secrets.keys() - draft.readers.keys() - settled):
-        if secret.endswith(ENV_SECRET) or not (text := decode(draft.secrets[secret], "replace")).strip():
+    for secret in sorted(sketch.secrets.keys() - sketch.readers.keys() - settled):
+        if secret.endswith(ENV_SECRET) or not (text := decode(sketch.secrets[secret], "replace")).strip():
             continue
-        file = draft.origins[secret]
-        if secret in named or committed_text(absolute(draft.project.files.root, file)) == text:
+        file = sketch.origins[secret]
+        if secret in named or committed_text(absolute(sketch.project.files.root, file)) == text:
             command = f"skep secret set {secret} --replace --raw < FILE"
             yield f"everybody with the project's git knows {file}. For your own, run `{command}`"

@@ -2,8 +2,8 @@
 
 import posixpath
 
-from skep.installation.projects.draft import Draft, Override, as_written
 from skep.installation.projects.project import escaped
+from skep.installation.projects.sketch import Override, Sketch, as_written
 from skep.model.folder import ENV_FILE, SUFFIX
 from skep.model.user_text import decode
 from skep.specs.compose.objects import DATA_KIB_LIMIT
@@ -12,51 +12,51 @@ from skep.specs.compose.paths import SCRIPT_MODE
 from skep.specs.compose.shapes import Section
 
 
-def needs_secret(draft: Draft, path: str, content: bytes) -> bool:
+def needs_secret(sketch: Sketch, path: str, content: bytes) -> bool:
     """Whether a settings file must be encrypted for its passwords. Warns of one that no secret can hold.
 
     In an update, a secret stays a secret, and a copy that already has a password stays a copy.
     """
-    name = draft.project.files.relative(path)
-    if draft.previous.secrets_of(draft.name, name):
+    name = sketch.project.files.relative(path)
+    if sketch.previous.secrets_of(sketch.name, name):
         return True
-    old_copy = draft.previous.copies.get(posixpath.normpath(draft.place(path)), b"")
+    old_copy = sketch.previous.copies.get(posixpath.normpath(sketch.place(path)), b"")
     if _passwords(old_copy) or not _passwords(content):
         return False
     if len(content) < DATA_KIB_LIMIT["secrets"] * 1024:
         return True
-    draft.warnings.append(f"the copy of {name} has a password, and is too large for a secret: move the password out")
+    sketch.warnings.append(f"the copy of {name} has a password, and is too large for a secret: move the password out")
     return False
 
 
-def secret_mounts(draft: Draft, service: str, path: str, content: bytes, target: str) -> list[object]:
+def secret_mounts(sketch: Sketch, service: str, path: str, content: bytes, target: str) -> list[object]:
     """Give a service a file as a secret, and return its entries for `volumes`. Only `secrets` has a script's mode."""
-    if path == draft.project.dotenv:
+    if path == sketch.project.dotenv:
         return [_mount(f"./{ENV_FILE}", target)]
-    file = draft.encrypt(path, content)
+    file = sketch.encrypt(path, content)
     if not content.startswith(b"#!"):
         return [_mount(file, target)]
     key = posixpath.basename(file).removesuffix(SUFFIX)
-    draft.section("secrets", key)["file"] = file
-    _add_secret(draft, service, {"source": key, "target": escaped(target), "mode": SCRIPT_MODE})
+    sketch.section("secrets", key)["file"] = file
+    _add_secret(sketch, service, {"source": key, "target": escaped(target), "mode": SCRIPT_MODE})
     return []
 
 
-def replace_config(draft: Draft, key: str, definition: Section, content: bytes) -> None:
+def replace_config(sketch: Sketch, key: str, definition: Section, content: bytes) -> None:
     """Give the services that have a config a secret at the same path instead."""
-    document = draft.project.document
-    file = draft.encrypt(definition["file"], content)
+    document = sketch.project.document
+    file = sketch.encrypt(definition["file"], content)
     secret = posixpath.basename(file).removesuffix(SUFFIX)
     kept = {name: as_written(definition, name) for name in definition if name in ("labels", "template_driver")}
-    draft.section("secrets")[secret] = {**kept, "file": file}
-    draft.section("configs")[key] = Override({"content": f"replaced by the secret {secret}"})
+    sketch.section("secrets")[secret] = {**kept, "file": file}
+    sketch.section("configs")[key] = Override({"content": f"replaced by the secret {secret}"})
     for name, service in (document.section("services") | document.section("disabled")).items():
         references = service.get("configs", ())
         for reference in (one for one in references if one["source"] == key):
             target = posixpath.join("/", str(as_written(reference, "target")) if reference.get("target") else key)
-            _add_secret(draft, name, {**_written(reference), "source": secret, "target": target})
-            others = [_written(one) for one in references if one["source"] not in draft.section("configs")]
-            draft.section("services", name)["configs"] = Override([*others])
+            _add_secret(sketch, name, {**_written(reference), "source": secret, "target": target})
+            others = [_written(one) for one in references if one["source"] not in sketch.section("configs")]
+            sketch.section("services", name)["configs"] = Override([*others])
 
 
 def _mount(source: str, target: str) -> object:
@@ -75,5 +75,5 @@ def _written(reference: Section) -> dict[str, object]:
     return {name: as_written(reference, name) for name in reference}
 
 
-def _add_secret(draft: Draft, service: str, reference: dict[str, object]) -> None:
-    draft.section("services", service).setdefault("secrets", []).append(reference)
+def _add_secret(sketch: Sketch, service: str, reference: dict[str, object]) -> None:
+    sketch.section("services", service).setdefault("secrets", []).append(reference)

@@ -11,14 +11,14 @@ from tempfile import TemporaryDirectory
 from skep.installation.copies import update_command
 from skep.installation.folder import PUBLIC_MODE, Folder, display_path, writing
 from skep.installation.projects.addition import Destination
-from skep.installation.projects.draft import Draft
 from skep.installation.projects.journal import Journal, remove_empty
+from skep.installation.projects.sketch import Sketch
 from skep.installation.projects.update import Update
 from skep.installation.secrets import Secrets, previous_files
 from skep.installation.stack_files import folder_files
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.folder import ENV_SECRET
-from skep.planner.holds.notes import specs_of
+from skep.planner.held_requests.notes import specs_of
 from skep.settings.load import read_document
 from skep.specs.compose.folder import read_folder
 from skep.specs.short_forms import name_fault
@@ -51,9 +51,9 @@ def require_new_name(folder: Folder, name: str) -> None:
             raise RefusedError(f"{display_path(path)} exists: edit that stack, or {advice}")
 
 
-def write_draft(draft: Draft, secrets: Secrets) -> None:
+def write_sketch(sketch: Sketch, secrets: Secrets) -> None:
     """Write a project's stack. Raises a SkepError."""
-    write_stack(secrets, draft.name, draft.files(), draft.secrets, draft.ignore_rules)
+    write_stack(secrets, sketch.name, sketch.files(), sketch.secrets, sketch.ignore_rules)
 
 
 def write_stack(

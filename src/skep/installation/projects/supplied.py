@@ -9,7 +9,6 @@ from dataclasses import replace
 from itertools import chain, count
 
 from skep.installation.projects.containers import Container, find_containers
-from skep.installation.projects.draft import PASSWORDS_ORIGIN, Draft
 from skep.installation.projects.held_samples import Sample
 from skep.installation.projects.images import fallbacks_in, settings_code
 from skep.installation.projects.kept_secrets import env_text
@@ -17,6 +16,7 @@ from skep.installation.projects.project import Project, escaped
 from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import KEEP, Answers, Flag
 from skep.installation.projects.seen_variables import variables_in_image
+from skep.installation.projects.sketch import PASSWORDS_ORIGIN, Sketch
 from skep.installation.projects.variables import is_needed_key, stand_in
 from skep.model.databases.database_images import USUAL_PORTS, server_in
 from skep.model.errors import RefusedError
@@ -35,21 +35,21 @@ _URL_PARTS = {
 """By server: the scheme, the default user, and the beginnings and ends of the variables for user and database."""
 
 
-def supply_hidden_samples(draft: Draft, answers: Answers) -> None:
+def supply_hidden_samples(sketch: Sketch, answers: Answers) -> None:
     """Pass each service the samples that only its image has, and a stand-in for each key that is empty."""
-    for name, container in find_containers(draft.project, answers).items():
+    for name, container in find_containers(sketch.project, answers).items():
         written = container.service.section("environment")
         declared = {name: value for name, value in container.stage.environment.items() if "$" not in value}
-        built_in = _fallback_keys(draft.project, container) | declared
-        for variable, value in (built_in | variables_in_image(draft.project, container)).items():
+        built_in = _fallback_keys(sketch.project, container) | declared
+        for variable, value in (built_in | variables_in_image(sketch.project, container)).items():
             is_own = built_in.get(variable) == value
-            is_sample = any(is_own or password in draft.published for password in passwords_of(variable, value))
+            is_sample = any(is_own or password in sketch.published for password in passwords_of(variable, value))
             is_inner = kind_of(variable, value) is not PasswordKind.OUTSIDE
             if is_sample and is_inner and (is_own or "$" not in value) and written.get(variable) is None:
-                draft.supplied.setdefault(name, {})[variable] = _reference(draft, name, variable, value)
+                sketch.supplied.setdefault(name, {})[variable] = _reference(sketch, name, variable, value)
         for variable, value in written.items() if answers.of(Flag.SAMPLES).get("") != KEEP else ():
             if value == "" and is_needed_key(variable) and variable not in answers.variables:
-                draft.supplied.setdefault(name, {})[variable] = _reference(draft, name, variable, stand_in(variable))
+                sketch.supplied.setdefault(name, {})[variable] = _reference(sketch, name, variable, stand_in(variable))
 
 
 def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
@@ -60,13 +60,13 @@ def _fallback_keys(project: Project, container: Container) -> dict[str, str]:
     return {name: value for name, value in found if is_needed_key(name) and name not in own}
 
 
-def supply_password(draft: Draft, service: str, variable: str, sample: Sample) -> None:
+def supply_password(sketch: Sketch, service: str, variable: str, sample: Sample) -> None:
     """Pass a database's password to all that run a service's program. A variable such as `DB_URL` gets a whole URL."""
-    reference = _reference(draft, service, sample.names[0], sample.value)
-    text = _url(draft.project, sample, reference) if _ADDRESS.search(variable) else reference
-    containers = find_containers(draft.project, Answers())
+    reference = _reference(sketch, service, sample.names[0], sample.value)
+    text = _url(sketch.project, sample, reference) if _ADDRESS.search(variable) else reference
+    containers = find_containers(sketch.project, Answers())
     for name in (name for name, other in containers.items() if other.program == containers[service].program):
-        draft.supplied.setdefault(name, {})[variable] = text
+        sketch.supplied.setdefault(name, {})[variable] = text
 
 
 def has_url(project: Project, sample: Sample) -> bool:
@@ -89,19 +89,19 @@ def _url(project: Project, sample: Sample, password: str) -> str:
     return f"{scheme}://{escaped(user or default_user)}:{password}@{escaped(address)}"
 
 
-def _reference(draft: Draft, service: str, name: str, value: str) -> str:
+def _reference(sketch: Sketch, service: str, name: str, value: str) -> str:
     """The reference to a variable of the stack's `.env` with this sample. A missing one is added."""
-    secret = draft.name + ENV_SECRET
-    content = draft.secrets.get(secret, b"")
+    secret = sketch.name + ENV_SECRET
+    content = sketch.secrets.get(secret, b"")
     present = variables_in(decode(content))
-    used = {word for text in draft.project.texts.values() for word in re.findall(r"\w+", decode(text, "replace"))}
+    used = {word for text in sketch.project.texts.values() for word in re.findall(r"\w+", decode(text, "replace"))}
     free = (one for one in _names(service, name) if present.get(one) == value or one not in {*present, *used})
     variable = next(free)
     if variable not in present:
         text = env_text(secret, content)
         added = env_text(secret, b"").changed({variable: value}) + sample_mark(variable, value)
-        draft.secrets[secret] = text.joined([*(line.text for line in text.lines), added]).encode()
-        draft.origins.setdefault(secret, PASSWORDS_ORIGIN)
+        sketch.secrets[secret] = text.joined([*(line.text for line in text.lines), added]).encode()
+        sketch.origins.setdefault(secret, PASSWORDS_ORIGIN)
     return f"${{{variable}:?}}"
 
 
@@ -111,11 +111,11 @@ def _names(service: str, name: str) -> Iterator[str]:
     return (re.sub(r"^(?=\d)|\W", "_", (prefix + name).upper(), flags=re.ASCII) for prefix in prefixes)
 
 
-def take_supplied(draft: Draft) -> None:
+def take_supplied(sketch: Sketch) -> None:
     """Write and record the supplied variables, unless the project has come to set them itself."""
-    for name, variables in draft.supplied.items():
-        for variable, text in variables.items() if name in draft.project.services else ():
-            environment = draft.project.services.section(name, "environment")
-            if not (draft.previous.exists and environment.get(variable) and environment.at(variable).template):
-                draft.section("services", name, "environment")[variable] = text
-    draft.record = replace(draft.record, supplied=draft.supplied)
+    for name, variables in sketch.supplied.items():
+        for variable, text in variables.items() if name in sketch.project.services else ():
+            environment = sketch.project.services.section(name, "environment")
+            if not (sketch.previous.exists and environment.get(variable) and environment.at(variable).template):
+                sketch.section("services", name, "environment")[variable] = text
+    sketch.record = replace(sketch.record, supplied=sketch.supplied)

@@ -1,4 +1,4 @@
-"""Reads a draft as an install will, and checks that its services get the project's values."""
+"""Reads a sketch as an install will, and checks that its services get the project's values."""
 
 import errno
 import posixpath
@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NoReturn
 
-from skep.installation.projects.draft import Draft
+from skep.installation.projects.sketch import Sketch
 from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import SECRETS, STACKS, SUFFIX
@@ -19,26 +19,26 @@ Changes = Mapping[str, bytes | None]
 """The new contents of files, by their paths. None removes a file."""
 
 
-def read_draft(draft: Draft, defaults: Defaults) -> Stack:
-    """The stack that the draft's files give by themselves. Raises InvalidError."""
+def read_sketch(sketch: Sketch, defaults: Defaults) -> Stack:
+    """The stack that the sketch's files give by themselves. Raises InvalidError."""
     nothing = FolderFiles(_missing, _missing, lambda _: None, lambda _: "", defaults)
     try:
-        return read_changed(nothing, draft.name, draft.files(), draft.secrets)
+        return read_changed(nothing, sketch.name, sketch.files(), sketch.secrets)
     except InvalidError as error:
-        raise InvalidError([_in_project(draft, fault) for fault in error.faults]) from None
+        raise InvalidError([_in_project(sketch, fault) for fault in error.faults]) from None
 
 
-def _in_project(draft: Draft, fault: Fault) -> Fault:
-    """The fault with the project's own file, since none of a refused draft is written."""
-    if origin := draft.copied_from.get(fault.file.removeprefix(f"{STACKS}/{draft.name}/")):
-        return replace(fault, file=draft.project.files.relative(posixpath.join(draft.directory, origin.original)))
+def _in_project(sketch: Sketch, fault: Fault) -> Fault:
+    """The fault with the project's own file, since none of a refused sketch is written."""
+    if origin := sketch.copied_from.get(fault.file.removeprefix(f"{STACKS}/{sketch.name}/")):
+        return replace(fault, file=sketch.project.files.relative(posixpath.join(sketch.directory, origin.original)))
     secret = fault.file.removeprefix(f"{SECRETS}/").removesuffix(SUFFIX)
-    return replace(fault, file=draft.origins.get(secret, ""), line=0)
+    return replace(fault, file=sketch.origins.get(secret, ""), line=0)
 
 
-def check_draft(draft: Draft, defaults: Defaults) -> None:
-    """Raise InvalidError unless the draft is a valid stack whose services get the project's values."""
-    if changed := list(_changed_values(draft, read_draft(draft, defaults))):
+def check_sketch(sketch: Sketch, defaults: Defaults) -> None:
+    """Raise InvalidError unless the sketch is a valid stack whose services get the project's values."""
+    if changed := list(_changed_values(sketch, read_sketch(sketch, defaults))):
         raise InvalidError(changed)
 
 
@@ -63,13 +63,13 @@ def with_changes(folder: FolderFiles, name: str, files: Changes, secrets: Mappin
     )
 
 
-def _changed_values(draft: Draft, stack: Stack) -> Iterator[Fault]:
+def _changed_values(sketch: Sketch, stack: Stack) -> Iterator[Fault]:
     """In an update, the stack's own passwords may differ from those that the project's files have."""
-    kept = set(draft.passwords.values()) if draft.previous.exists else set()
-    for name, service in draft.project.services.items():
+    kept = set(sketch.passwords.values()) if sketch.previous.exists else set()
+    for name, service in sketch.project.services.items():
         before = service.section("environment")
         after = stack.project.section("services", name, "environment")
-        for variable, value in before.without(*draft.supplied.get(name, ())).items():
+        for variable, value in before.without(*sketch.supplied.get(name, ())).items():
             if after.get(variable) != value and kept.isdisjoint(re.findall(r"\$\{(\w+)", after.at(variable).template)):
                 advice = "write its value without a reference to another file's variable"
                 yield before.at(variable).fault(f"{name} would get another {variable} than in the project: {advice}")

@@ -7,11 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.installation.folder import display_path
-from skep.installation.projects.addition import make_draft
+from skep.installation.projects.addition import make_sketch
 from skep.installation.projects.changes import port_warnings, require_same_volumes, service_changes, volume_warnings
 from skep.installation.projects.decisions import decide
 from skep.installation.projects.differences import stack_warnings
-from skep.installation.projects.draft import STACK_FILE, Draft
 from skep.installation.projects.edited_copies import keep_edited_copies
 from skep.installation.projects.existing import Existing
 from skep.installation.projects.mounts import host_paths
@@ -21,8 +20,9 @@ from skep.installation.projects.ports import present_ports
 from skep.installation.projects.project import ProjectFiles
 from skep.installation.projects.published import variables_in
 from skep.installation.projects.questions import Answers, Flag, Question
+from skep.installation.projects.sketch import STACK_FILE, Sketch
 from skep.installation.projects.stand_ins import StandIns
-from skep.installation.projects.trial import Changes, check_draft, read_changed
+from skep.installation.projects.trial import Changes, check_sketch, read_changed
 from skep.model.databases.databases import is_within
 from skep.model.errors import Fault, InvalidError, RefusedError
 from skep.model.folder import COPIES_FILE, ENV_FILE, ENV_SECRET, GENERATED_FILE, STACKS
@@ -70,20 +70,20 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
         raise InvalidError([*error.faults, Fault(advice)]) from error
     if isinstance(decisions, list):
         return decisions
-    draft = make_draft(decisions, destination, existing.previous)
-    check_draft(draft, destination.defaults)
-    _keep_record(draft, existing)
-    keep_edited_copies(draft, existing, local)
+    sketch = make_sketch(decisions, destination, existing.previous)
+    check_sketch(sketch, destination.defaults)
+    _keep_record(sketch, existing)
+    keep_edited_copies(sketch, existing, local)
     old_secrets = _secret_values(existing)
-    merged = stand_ins.changes.merged_secrets(draft, stand_ins.absent)
+    merged = stand_ins.changes.merged_secrets(sketch, stand_ins.absent)
     secrets = {name: value for name, value in merged.items() if value != old_secrets.get(name)}
-    files = _changed_files(draft, existing)
+    files = _changed_files(sketch, existing)
     offered = _read_updated(existing, files, secrets)
     secrets, moves = with_moved_values(existing.stack, offered, old_secrets, secrets)
     stack = _read_updated(existing, files, secrets) if moves else offered
     require_same_volumes(existing.stack, stack, existing.own_file)
-    warnings = [*_losses(draft, existing, stack), *moves, *stand_ins.changes.warnings, *draft.warnings]
-    warnings += _missing_links(draft, existing)
+    warnings = [*_losses(sketch, existing, stack), *moves, *stand_ins.changes.warnings, *sketch.warnings]
+    warnings += _missing_links(sketch, existing)
     known = {(warning.path, warning.message) for warning in existing.stack.warnings}
     return Update(
         stack,
@@ -92,8 +92,8 @@ def plan_update(local: ProjectFiles, existing: Existing, answers: Answers) -> Up
         secrets,
         {name: old_secrets[name] for name in secrets if name in old_secrets},
         list(service_changes(existing.stack, stack)),
-        [*stand_ins.changes.notes, *_secret_notes(draft, sorted(stand_ins.absent))],
-        [*warnings, *stack_warnings(draft, stack, decisions)],
+        [*stand_ins.changes.notes, *_secret_notes(sketch, sorted(stand_ins.absent))],
+        [*warnings, *stack_warnings(sketch, stack, decisions)],
         [warning for warning in stack.warnings if (warning.path, warning.message) not in known],
     )
 
@@ -150,11 +150,11 @@ def _own_mounts(existing: Existing) -> dict[str, list[str]]:
     }
 
 
-def _keep_record(draft: Draft, existing: Existing) -> None:
+def _keep_record(sketch: Sketch, existing: Existing) -> None:
     """Remember the secrets that the project no longer needs too, since it may return to them."""
     kept = {name: secret.file for name, secret in existing.previous.secrets.items() if secret.file}
-    secrets = dict(sorted({**kept, **draft.record.secrets}.items()))
-    draft.record = replace(draft.record, secrets=secrets, had_one_layer=existing.record.had_one_layer)
+    secrets = dict(sorted({**kept, **sketch.record.secrets}.items()))
+    sketch.record = replace(sketch.record, secrets=secrets, had_one_layer=existing.record.had_one_layer)
 
 
 def _secret_values(existing: Existing) -> dict[str, bytes]:
@@ -162,22 +162,22 @@ def _secret_values(existing: Existing) -> dict[str, bytes]:
     return values | ({existing.name + ENV_SECRET: existing.dotenv.value} if existing.dotenv else {})
 
 
-def _changed_files(draft: Draft, existing: Existing) -> dict[str, bytes | None]:
+def _changed_files(sketch: Sketch, existing: Existing) -> dict[str, bytes | None]:
     """The files to write and to remove. Raises RefusedError."""
-    wanted: dict[str, bytes | None] = dict.fromkeys([*_stale_copies(draft, existing), COPIES_FILE])
-    wanted |= {path: content for path, content in draft.files().items() if path != STACK_FILE}
+    wanted: dict[str, bytes | None] = dict.fromkeys([*_stale_copies(sketch, existing), COPIES_FILE])
+    wanted |= {path: content for path, content in sketch.files().items() if path != STACK_FILE}
     if existing.record.had_one_layer and GENERATED_FILE not in existing.own.paths("include"):
         wanted[existing.own_name] = with_generated(existing.own, existing.label(existing.own_name))
     return {path: content for path, content in wanted.items() if content != existing.content(path)}
 
 
-def _stale_copies(draft: Draft, existing: Existing) -> Iterator[str]:
+def _stale_copies(sketch: Sketch, existing: Existing) -> Iterator[str]:
     """The unedited copies that the project no longer needs, and that the user's file does not name."""
     named = set(existing.own.paths()).difference(existing.own.included_copies())
-    folders = [path for path in named if not any(is_within(place, path) for place in draft.copies)]
+    folders = [path for path in named if not any(is_within(place, path) for place in sketch.copies)]
     for place in existing.origins:
         is_named = any(is_within(place, path) for path in folders)
-        if place not in draft.copies and place not in existing.edited and not is_named:
+        if place not in sketch.copies and place not in existing.edited and not is_named:
             yield place
 
 
@@ -197,22 +197,22 @@ def _read_updated(existing: Existing, files: Changes, secrets: Mapping[str, byte
     return stack
 
 
-def _losses(draft: Draft, existing: Existing, stack: Stack) -> Iterator[str]:
+def _losses(sketch: Sketch, existing: Existing, stack: Stack) -> Iterator[str]:
     """The warnings about data, routes and changes that the updated stack may lose."""
     own_file = existing.label(existing.own_name)
     yield from volume_warnings(existing.stack, stack)
-    yield from port_warnings(draft.project, stack, own_file)
+    yield from port_warnings(sketch.project, stack, own_file)
     for file in sorted(existing.stack.files - stack.files):
         name = posixpath.splitext(posixpath.basename(file))[0]
         if name in existing.previous.secrets:
             yield f"the stack no longer reads the secret {name}, which stays in the folder"
     if existing.record.had_one_layer:
-        yield from leftover_warnings(existing.own, StackText(draft.generated_text().encode()), own_file)
+        yield from leftover_warnings(existing.own, StackText(sketch.generated_text().encode()), own_file)
 
 
-def _missing_links(draft: Draft, existing: Existing) -> Iterator[str]:
+def _missing_links(sketch: Sketch, existing: Existing) -> Iterator[str]:
     """Name the files that a staging stack lacks. A missing settings file would become an empty volume there."""
-    entries = sorted({GENERATED_FILE, *(place.partition("/")[0] for place in draft.copies)})
+    entries = sorted({GENERATED_FILE, *(place.partition("/")[0] for place in sketch.copies)})
     for folder in existing.followers():
         if missing := [entry for entry in entries if not os.path.lexists(folder / entry)]:
             targets = [f"../{existing.name}/{entry}" for entry in missing]
@@ -220,8 +220,8 @@ def _missing_links(draft: Draft, existing: Existing) -> Iterator[str]:
             yield f"{folder.name} shares the file of {existing.name}, and lacks {', '.join(missing)}: run `{command}`"
 
 
-def _secret_notes(draft: Draft, absent: Sequence[str]) -> Iterator[str]:
-    if new := sorted(set(draft.passwords.values()).difference(draft.previous.passwords.values())):
+def _secret_notes(sketch: Sketch, absent: Sequence[str]) -> Iterator[str]:
+    if new := sorted(set(sketch.passwords.values()).difference(sketch.previous.passwords.values())):
         yield f"Passwords of the copies are now the encrypted variables {', '.join(new)}."
     if absent:
         yield f"The stack keeps its secrets for the files that this copy of the project lacks: {', '.join(absent)}."

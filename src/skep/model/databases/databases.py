@@ -1,7 +1,7 @@
 """The database servers for which skep has its own dumps, and where their official images keep data and passwords.
 
 A service names its server in `x-skep.database`. A *recipe* is one version of skep's commands for that server, such as
-`postgres/1`. A set's seal records it with each dump. `database_servers/` has the record of each server.
+`postgres/1`. A set's seal records it with each dump. `servers/` has the record of each server.
 """
 
 import posixpath

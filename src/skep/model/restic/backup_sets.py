@@ -1,7 +1,7 @@
 """Sets: the backups of whole stacks, as a repository holds them.
 
 A set's *parts* are snapshots, each of a volume's files or of a dump. A last tiny snapshot, the *seal*, names the parts
-and makes them count. `planner/backups/restic_tags.py` has the format.
+and makes them count. `planner/volume_backups/restic_tags.py` has the format.
 
 A dump is complete in itself. So the dumps of a backup without a seal can still restore their databases.
 """
@@ -51,7 +51,7 @@ class Part:
     mount: where its stack mounted the volume, such as `db:/var/lib/mysql`. Empty in older sets.
     source: the volume's name in the snapshot, if a restore into another stack has renamed it. No seal has it.
     uploaded_bytes: what all its passes have added to the repository, after compression. None in older sets.
-    taken: the backup that has saved it, if it is in a combined one: see `planner/sets/newest.py`.
+    taken: the backup that has saved it, if it is in a combined one: see `planner/stack_backups/newest.py`.
     """
 
     volume: str

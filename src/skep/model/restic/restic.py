@@ -41,7 +41,7 @@ SSH_KNOWN_HOSTS = "SSH_KNOWN_HOSTS_FILE"
 
 @dataclass(frozen=True, slots=True)
 class JobKey:
-    """The second key of a repository, which is quick to open. `planner/backups/job_keys.py` explains it.
+    """The second key of a repository, which is quick to open. `planner/volume_backups/job_keys.py` explains it.
 
     secret: the name of the Swarm's secret with its password.
     id: restic's ID of the key, or "" while jobs use none.

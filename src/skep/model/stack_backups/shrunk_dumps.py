@@ -1,4 +1,7 @@
-"""The sizes of a database's dumps, which show that it may have been emptied. `planner/sets/shrunk_dumps.py` decides."""
+"""The sizes of a database's dumps, which show that it may have been emptied.
+
+`planner/stack_backups/shrunk_dumps.py` decides.
+"""
 
 from dataclasses import dataclass
 

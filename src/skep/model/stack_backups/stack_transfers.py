@@ -1,7 +1,8 @@
 """Stack transfers: the backups, restores and drills of whole stacks.
 
 A *set* is one backup of a stack (`backup_sets.py`). A *drill* is a test restore into temporary scratch volumes. A
-*copy* is a second, isolated instance of a service, which loads or verifies data. `controller/sets/` tells the rest.
+*copy* is a second, isolated instance of a service, which loads or verifies data. `controller/stack_backups/` tells the
+rest.
 
 The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
@@ -27,7 +28,7 @@ class StackTransferKind(StrEnum):
 
 
 class StackStep(StrEnum):
-    """The steps of all kinds of stack transfers. `planner/sets/graphs.py` gives their order."""
+    """The steps of all kinds of stack transfers. `planner/stack_backups/graphs.py` gives their order."""
 
     QUEUED = "queued"
     """Wait until it may begin."""

@@ -1,4 +1,4 @@
-"""The stored effects of restores on a stack's one-shot jobs. `planner/sets/undone_jobs.py` has the rules.
+"""The stored effects of restores on a stack's one-shot jobs. `planner/stack_backups/undone_jobs.py` has the rules.
 
 A job is *undone* if a restore has brought back data that lacks its work, such as the column that a migration added.
 """

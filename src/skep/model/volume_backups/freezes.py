@@ -1,4 +1,4 @@
-"""The work that a node's host does for a backup `while: frozen`. `planner/backups/freezes.py` explains it."""
+"""The work that a node's host does for a backup `while: frozen`. `planner/volume_backups/freezes.py` explains it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

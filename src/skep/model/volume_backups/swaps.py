@@ -1,4 +1,4 @@
-"""The work that a node's host does for a restore that swaps volumes. `planner/backups/swaps.py` explains it."""
+"""The work that a node's host does for a restore that swaps volumes. `planner/volume_backups/swaps.py` explains it."""
 
 from dataclasses import dataclass
 from enum import StrEnum

@@ -1,7 +1,7 @@
 """Transfers: the backups, restores and moves of volumes.
 
-The requests and views come first, and the stored state after them. `planner/backups/` explains how a transfer works.
-The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
+The requests and views come first, and the stored state after them. `planner/volume_backups/` explains how a transfer
+works. The docstrings of the views become OpenAPI descriptions, so they use the JSON field names.
 """
 
 from collections.abc import Iterable, Mapping
@@ -37,7 +37,7 @@ class TransferState(StrEnum):
 
 
 class TransferStep(StrEnum):
-    """The steps of all kinds of transfers. `planner/backups/transitions.py` gives their order."""
+    """The steps of all kinds of transfers. `planner/volume_backups/transitions.py` gives their order."""
 
     QUEUED = "queued"
     """It is stored, and nothing has been done."""
@@ -567,7 +567,7 @@ class StoredJob:
 
 @dataclass(frozen=True, slots=True)
 class StoredTransfer:
-    """The whole state of a transfer, as `planner/backups/steps.py` advances it. Times are wall times.
+    """The whole state of a transfer, as `planner/volume_backups/steps.py` advances it. Times are wall times.
 
     transfer: the part that users see, with the present step.
     steps: those after the present one, which began at `since_s`.
@@ -729,7 +729,7 @@ class BackupSearch:
     stack: str = ""
 
     @property
-    def holds_service(self) -> bool:
+    def blocks_service(self) -> bool:
         """Whether the volume has backups, or may have some, so that it starts empty only with a user's consent."""
         return bool(self.snapshot_s or self.error)
 

@@ -28,9 +28,9 @@ from skep.model.stack_backups.shrunk_dumps import DUMP_SHRUNK
 from skep.model.suggest import SiteKind
 from skep.model.views.overview import Attention, ProblemView
 from skep.planner.alerts.text import FAILED_RUNS, has_failed
+from skep.planner.domains.disruptions import awaits_domain
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.reasons import advice_for
-from skep.planner.urls.disruptions import awaits_domain
 
 KEPT_MAX = 100
 """The most problems in an outbox, and also events and deploys. A full one fits into a document of any store."""

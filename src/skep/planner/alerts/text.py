@@ -10,8 +10,8 @@ from skep.model.alerts import Alert, AlertState, DomainState, Message, Notice
 from skep.model.domains.urls import UrlState
 from skep.model.formats.durations import duration_text
 from skep.planner.alerts.folding import folded
+from skep.planner.domains.reports import no_answer
 from skep.planner.explain.object_problems import listing
-from skep.planner.urls.reports import no_answer
 
 BODY_BYTES_MAX = 1500
 """The most bytes of a message's paragraphs.

@@ -14,8 +14,8 @@ from skep.model.spec import WorkloadSpec
 from skep.model.swarm.nodes import serves
 from skep.model.volumes.volumes import pins_of
 from skep.planner.doctor.network_checks import Reports, public
+from skep.planner.domains.proxies import proxies_of, proxy_services
 from skep.planner.explain.object_problems import listing
-from skep.planner.urls.proxies import proxies_of, proxy_services
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.sites import SwarmData
 

@@ -22,10 +22,10 @@ from skep.model.domains.proxy_settings import (
 from skep.model.domains.routers import ENABLE_LABEL
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack import NAMESPACE_LABEL
-from skep.planner.doctor.hold_lines import HoldLines, missing_hold_lines
+from skep.planner.doctor.held_request_lines import HoldLines, missing_hold_lines
+from skep.planner.domains.proxies import has_domain, proxy_services
+from skep.planner.domains.proxy_abilities import may_search_outside, reads_swarm, setting
 from skep.planner.requests.counters import counts_requests
-from skep.planner.urls.proxies import has_domain, proxy_services
-from skep.planner.urls.proxy_abilities import may_search_outside, reads_swarm, setting
 from skep.planner.volumes.sites import SwarmData
 
 _PORT = METRICS_ADDRESS.partition(":")[2]

@@ -12,7 +12,7 @@ from skep.model.phrases import WAITS
 from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, ActionFailure, Desired, Entry, Health, Ledger, Life, Member, Observed
 from skep.planner import members
-from skep.planner.data_holds import holds_data
+from skep.planner.data_blocks import holds_data
 from skep.planner.explain.messages import FROM_PREVIOUS, of_source
 from skep.planner.health import is_unhealthy_too_long, replaced_in_s
 from skep.planner.members import (

@@ -1,8 +1,8 @@
 """Chooses the backup and the node for each volume that a rebuild must fill.
 
 A rebuild, `skep install --restore`, brings an installation's data back to a new Swarm. A `Fill` is one of its restores:
-of a stack's newest data, which `planner/sets/newest.py` combines from a *set* and later dumps, or of a single volume's
-snapshot. `rebuild_text.py` words the plan.
+of a stack's newest data, which `planner/stack_backups/newest.py` combines from a *set* and later dumps, or of a single
+volume's snapshot. `rebuild_text.py` words the plan.
 """
 
 import math
@@ -18,13 +18,13 @@ from skep.model.restic.backup_sets import BackupSet
 from skep.model.restic.restic import Listing, Snapshot, SnapshotKind
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.volumes.volumes import backup_policies, volumes_on, with_volumes
-from skep.planner.backups.clocks import future_text, is_future
-from skep.planner.backups.database_files import SavedFiles, files_in_set, files_in_snapshot
-from skep.planner.backups.members import members_of, services_of
-from skep.planner.backups.records import mounted
 from skep.planner.render.constraints import constraint_parts, explain_unmet, is_open, node_meets
-from skep.planner.sets import newest
-from skep.planner.sets.choice import is_taken_by, sets_of
+from skep.planner.stack_backups import newest
+from skep.planner.stack_backups.choice import is_taken_by, sets_of
+from skep.planner.volume_backups.clocks import future_text, is_future
+from skep.planner.volume_backups.database_files import SavedFiles, files_in_set, files_in_snapshot
+from skep.planner.volume_backups.members import members_of, services_of
+from skep.planner.volume_backups.records import mounted
 from skep.planner.volumes.pins import linked, pinned_by, stack_mates, stack_rank, unmet_constraints
 
 # --- The folder alone

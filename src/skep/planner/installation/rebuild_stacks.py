@@ -17,13 +17,13 @@ from skep.model.restic.backup_sets import BackupSet
 from skep.model.restic.restic import Listing
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import StackService
-from skep.planner.backups.members import services_of
-from skep.planner.backups.records import mounted
 from skep.planner.explain.object_problems import listing
 from skep.planner.installation.rebuild import covers_of
 from skep.planner.render.service_spec import image_of
-from skep.planner.sets.newest import other_images_advice
+from skep.planner.stack_backups.newest import other_images_advice
 from skep.planner.stacks.delivery import needs_of
+from skep.planner.volume_backups.members import services_of
+from skep.planner.volume_backups.records import mounted
 
 BUILD_INSTEAD = "To build from the source instead, add --build"
 

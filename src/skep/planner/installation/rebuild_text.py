@@ -11,11 +11,11 @@ from skep.model.formats.sizes import size_text
 from skep.model.installation.rebuild import Fill
 from skep.model.restic.backup_sets import BackupSet
 from skep.model.restic.restic import SnapshotKind
-from skep.planner.backups.members import services_of
-from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.installation.rebuild import RebuildFacts, time_of, volume_snapshots
-from skep.planner.sets import newest
-from skep.planner.sets.choice import is_taken_by, passed_over
+from skep.planner.stack_backups import newest
+from skep.planner.stack_backups.choice import is_taken_by, passed_over
+from skep.planner.volume_backups.members import services_of
+from skep.planner.volume_backups.reports import ID_SHOWN
 
 
 def fill_lines(fill: Fill, findings: RebuildFacts) -> Iterator[str]:

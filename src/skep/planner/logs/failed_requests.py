@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from skep.model.domains.held_requests import CLOSED_ROUTER_PREFIX, hold_router
 from skep.model.domains.proxy_settings import FAILED_REQUEST_FLAGS, FALLBACK_ROUTER
 from skep.model.json import JsonObject, list_at, object_at
-from skep.planner.urls.proxies import is_proxy_spec
+from skep.planner.domains.proxies import is_proxy_spec
 
 REQUEST_MARK = '"DownstreamStatus":5'
 """A text that each line of a failed request has."""

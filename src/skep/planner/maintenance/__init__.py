@@ -11,6 +11,6 @@ has not got it stops the round, or makes a scheduled one skip the node. While ot
 takes out one that the quorum needs.
 
 `published_ports.py` compares the ports before and after a turn. `domains.py` does so for the proxies, and predicts
-the outages of domains. `spreading.py` chooses the replicas that return. `holds.py` lets jobs and backups wait for a
+the outages of domains. `spreading.py` chooses the replicas that return. `blocks.py` lets jobs and backups wait for a
 round. `reports.py` words events and problems.
 """

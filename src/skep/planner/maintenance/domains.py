@@ -7,10 +7,10 @@ from skep.model.domains.urls import DomainView, UrlState, UrlView
 from skep.model.json import list_at
 from skep.model.maintenance import DomainOutage, NodeOutage, Route
 from skep.model.stack import NAMESPACE_LABEL
+from skep.planner.domains.proxies import is_proxy, proxies_of, proxy_services
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance.checks import is_finite_job
 from skep.planner.stacks.objects import references
-from skep.planner.urls.proxies import is_proxy, proxies_of, proxy_services
 from skep.planner.volumes.sites import SwarmData
 
 # --- Plans

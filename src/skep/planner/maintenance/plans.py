@@ -10,11 +10,11 @@ from skep.model.hosts.hosts import EngineVersions, HostBoot
 from skep.model.maintenance import DomainOutage, NodeProgress, RoundNode, RoundPlan, RoundRequest
 from skep.model.swarm.nodes import is_maintained
 from skep.model.views.views import DrainEffectView
+from skep.planner.domains.proxies import proxies_of
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.maintenance import checks
 from skep.planner.maintenance.domains import domain_outages
 from skep.planner.unsaved.reports import MountReport
-from skep.planner.urls.proxies import proxies_of
 from skep.planner.volumes.sites import SwarmData
 
 Predict = Callable[[Node, SwarmData], Sequence[DrainEffectView]]

@@ -7,7 +7,7 @@ from skep.model.formats.durations import time_text
 from skep.model.maintenance import Due, Maintenance, NodeProgress, Round, RoundState, RoundStep, StoredRound
 from skep.model.views.overview import Attention, ProblemView
 from skep.planner.explain.object_problems import listing
-from skep.planner.maintenance.holds import expects_crashes
+from skep.planner.maintenance.blocks import expects_crashes
 
 KIND = "maintenance"
 """The kind of these problems. Their subject is the cluster."""

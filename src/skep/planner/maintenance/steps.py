@@ -35,8 +35,8 @@ from skep.model.swarm.nodes import drain_of, is_maintained, serves
 from skep.model.swarm.service_drain import excluded_nodes
 from skep.planner.explain.object_problems import listing
 from skep.planner.maintenance import checks, domains, published_ports, spreading
+from skep.planner.maintenance.blocks import RECOVERY_S
 from skep.planner.maintenance.checks import rank_of
-from skep.planner.maintenance.holds import RECOVERY_S
 from skep.planner.maintenance.plans import IGNORED, Predict
 from skep.planner.volumes.sites import SwarmData
 

@@ -9,9 +9,9 @@ from enum import Flag, auto
 
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.volumes.volumes import NO_DATA
+from skep.planner.domains.watch import labels_digest
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
-from skep.planner.urls.watch import labels_digest
 
 NO_SUCCESS = "no earlier deploy has succeeded"
 _REMOVED = "has left the file, and could change data if it ran again"

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 
 from skep.model.domains.urls import ANSWER_S, DomainView, UrlFault, UrlState
 from skep.model.formats.durations import duration_text
+from skep.planner.domains.advice import LISTEN_EVERYWHERE
+from skep.planner.domains.watch import PROXY_LAG_S
 from skep.planner.releases.changes import Change
 from skep.planner.stacks.deploy import ServiceState, ServiceStatus, Trial
-from skep.planner.urls.advice import LISTEN_EVERYWHERE
-from skep.planner.urls.watch import PROXY_LAG_S
 
 STAY_UP_S = 15.0
 """New containers must stay up for this long once all are healthy, so that a crash after 10 s fails the release."""

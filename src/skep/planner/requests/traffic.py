@@ -10,8 +10,8 @@ from http import HTTPStatus
 
 from skep.model.domains.requests import FailedWrites, RequestFailure
 from skep.model.domains.urls import DomainView, UrlState
+from skep.planner.domains.watch import Watch
 from skep.planner.requests.counters import NO_REQUESTS, Counts
-from skep.planner.urls.watch import Watch
 
 MINUTE_S = 60.0
 """The time between two readings."""

@@ -8,11 +8,11 @@ from skep.model.databases.databases import Database
 from skep.model.remarks import Remark
 from skep.model.restic.backup_sets import BackupSet
 from skep.model.stack import NAMESPACE_LABEL
-from skep.planner.backups.members import CoveredStack
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import has_way_out
-from skep.planner.sets.observation import StackObservation
+from skep.planner.stack_backups.observation import StackObservation
+from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volumes.database_logins import ACCOUNTS
 
 _USERS_PASSWORDS = ("MARIADB_PASSWORD", "MYSQL_PASSWORD")

@@ -23,14 +23,14 @@ from skep.model.spec import StackSpec
 from skep.model.stack import Dependency, ServiceOptions, StackContents, StackService
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferPlanView
 from skep.model.stacks.closing import closed
-from skep.planner.backups.members import CoveredStack
-from skep.planner.backups.records import mounted
-from skep.planner.backups.reports import ID_SHOWN
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.service_spec import if_set
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sets.app_requests import is_harmless
-from skep.planner.sets.selection import short_name
+from skep.planner.stack_backups.app_requests import is_harmless
+from skep.planner.stack_backups.selection import short_name
+from skep.planner.volume_backups.members import CoveredStack
+from skep.planner.volume_backups.records import mounted
+from skep.planner.volume_backups.reports import ID_SHOWN
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 

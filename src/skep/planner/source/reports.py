@@ -32,7 +32,7 @@ def _short(commit: str) -> str:
     return f"commit {commit[:8]}"
 
 
-def hold_text(record: SourceRecord) -> str:
+def block_text(record: SourceRecord) -> str:
     """Why a commit changes nothing, or "" without held removals. A swap of volumes must be settled first."""
     held = record.held
     if held and record.swap.added:
@@ -55,7 +55,7 @@ def state_of(record: SourceRecord) -> tuple[SourceState, str]:
 def _result(record: SourceRecord) -> tuple[SourceState, str]:
     """The state of the newest commit, whatever the pauses and outages."""
     if record.refusal or record.held:
-        return SourceState.FAILED, record.refusal or hold_text(record)
+        return SourceState.FAILED, record.refusal or block_text(record)
     if busy := [name for name, sync in record.stacks.items() if sync.state in BUSY]:
         return SourceState.SYNCING, f"waiting for {listing(busy)}"
     if record.swap.added:
@@ -133,7 +133,7 @@ def _own_problems(site: str, record: SourceRecord, now_s: float) -> Iterator[Pro
     if record.swap.added:
         cause = f"a push is blocked, because {swap_cause(record.swap)}"
         yield _problem(site, "VolumeReplaced", cause, swap_advice(record.swap))
-    hold = "" if record.swap.added else hold_text(record)
+    hold = "" if record.swap.added else block_text(record)
     if record.commit and (error := record.refusal or hold):
         reason = "CommitHeld" if record.held else "CommitRefused"
         cause = f"{_short(record.commit.id)} changes no stack"

@@ -1,8 +1,8 @@
 """Decides whether a deploy backs its stack up first, and what a rollback says about the data.
 
 A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
-The backup before a release may have only the dumps: see `planner/sets/dumps_only.py`. A stack without a dump waits
-for its files. If those need a stop, its deploy is held until a user agrees.
+The backup before a release may have only the dumps: see `planner/stack_backups/dumps_only.py`. A stack without a dump
+waits for its files. If those need a stop, its deploy is held until a user agrees.
 
 A release with dumps goes on before its set is sealed. Its deploy then names only the dumps, until `with_sealed_sets`.
 """
@@ -29,8 +29,8 @@ from skep.model.state import Deploy, Revision
 from skep.model.suggest import SiteKind
 from skep.model.views.views import ServicePlanView
 from skep.model.volume_backups.transfers import TransferState
-from skep.planner.backups.dependency_order import Graph, stopped_for
-from skep.planner.backups.members import Member
+from skep.planner.volume_backups.dependency_order import Graph, stopped_for
+from skep.planner.volume_backups.members import Member
 
 AFTER_FAILURE = "the last release has not succeeded"
 

@@ -18,8 +18,8 @@ from skep.model.domains.proxy_settings import unavailable_labels
 from skep.model.domains.routers import RANKS_ABOVE, is_login_router
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.remarks import Remark
+from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.stacks.routes import Definition, Reachable, Route, may_match, priority_of, reachable, routes_in
-from skep.planner.urls.proxies import is_proxy_spec
 
 _HARMLESS = frozenset(
     "addprefix buffering circuitbreaker compress contenttype errors grpcweb headers inflightreq ratelimit "  # noqa: SIM905

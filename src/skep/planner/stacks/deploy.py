@@ -589,7 +589,7 @@ def _restored_conditions(facts: StackFacts) -> Iterator[Condition]:
         yield Condition(ConditionType.DATA_NOT_ROLLED_BACK, True, "DataMayBeMigrated", message)
 
 
-def removal_hold(stack: str) -> str:
+def removal_block(stack: str) -> str:
     """The message for a stack whose services have all vanished together."""
     return (
         f"all services of the stack were removed outside skep. To remove the stack, run `skep stack rm {stack}`. To "

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark
 from skep.model.stack import StackService
+from skep.planner.domains.proxy_abilities import has_transports, reloads_quickly
 from skep.planner.explain.object_problems import listing
-from skep.planner.urls.proxy_abilities import has_transports, reloads_quickly
 
 
 def unmet_needs(services: Iterable[StackService], proxy: JsonObject) -> Iterator[Remark]:

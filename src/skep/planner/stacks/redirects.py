@@ -15,11 +15,11 @@ from skep.model.domains.domains import split_domain
 from skep.model.domains.urls import UrlFault, UrlState
 from skep.model.errors import Fault
 from skep.model.stack import ServiceOptions, StackService
+from skep.planner.domains.reports import Watched
+from skep.planner.domains.targets import Result, Target
+from skep.planner.domains.watch import Watch
 from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.domains import domain_path
-from skep.planner.urls.reports import Watched
-from skep.planner.urls.targets import Result, Target
-from skep.planner.urls.watch import Watch
 
 
 class Reach(IntEnum):

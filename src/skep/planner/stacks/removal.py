@@ -8,7 +8,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.suggest import SiteKind
 from skep.model.volume_backups.transfers import TransferState
-from skep.planner.backups.records import mounted
+from skep.planner.volume_backups.records import mounted
 
 
 def folder_notes(site: SiteKind, stack: str) -> Iterator[str]:

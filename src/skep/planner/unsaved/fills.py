@@ -311,7 +311,7 @@ def _dropped(service: str, data: str, target: str) -> Risk:
 # --- A workload's reconcile
 
 
-def fill_hold(spec: WorkloadSpec, fills: Sequence[Fill]) -> tuple[str, VolumeTrouble | None]:
+def fill_block(spec: WorkloadSpec, fills: Sequence[Fill]) -> tuple[str, VolumeTrouble | None]:
     """Why a fill lets no task of the workload start, or "". Also the trouble, if a user must act."""
     for fill in (fill for fill in fills if not fill.is_cancelled or fill.node_ids):
         has_mount = is_mounted(fill, spec)

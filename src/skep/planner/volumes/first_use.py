@@ -1,7 +1,7 @@
 """Keeps a service from starting on an empty volume whose data is in a repository, as after the loss of a Swarm.
 
 A repository that cannot be read may have the data too, so the service also waits for that.
-`controller/backups/searches.py` looks into the repository.
+`controller/volume_backups/searches.py` looks into the repository.
 """
 
 from collections.abc import Sequence

@@ -5,7 +5,7 @@ policy outside the set. Any other volume may only set `while`.
 
 The short form `backup: NAME` stands for the usual policy. It becomes a long form here, so nothing else knows of it.
 The key `every` implies the same defaults. Any other missing policy or schedule is left to the server, so that the
-request of an unchanged file stays the same: see `planner/sets/usual_policy.py`.
+request of an unchanged file stays the same: see `planner/stack_backups/usual_policy.py`.
 """
 
 from collections.abc import Mapping

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.repository.image_digests import image_held
+from skep.controller.state.image_digests import image_held
 from skep.model.docker.engine import Image
 from skep.model.errors import UnavailableError
 from skep.model.plan import NoteKind

@@ -15,7 +15,7 @@ from skep.model.json import JsonObject, value_at
 from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import StackSpec
 from skep.model.stack import IMAGE_LABEL, StackContents
-from skep.planner.holds.notes import declared_replicas, find_blackout, outage_note, specs_of
+from skep.planner.held_requests.notes import declared_replicas, find_blackout, outage_note, specs_of
 from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.stacks.clashes import warnings_among
 from skep.planner.stacks.delivery import Verdict, needs_of, waves

@@ -9,14 +9,14 @@ from skep.controller.clusters.topology import Place, Topology, removed_first, wh
 from skep.controller.groups.hosts.actuator import HostActuator
 from skep.controller.groups.hosts.group import HostGroup, HostParts, listed_by
 from skep.controller.loop.backend import Backend, DrainScope, Resolved
-from skep.controller.repository.revisions import apply_pause, as_settled
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.revisions import apply_pause, as_settled
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import BugError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Desired, Limits, Observed, Record, Role
 from skep.model.views.views import EffectView
 from skep.planner import hosts
-from skep.planner.draft import BURST_MAX
+from skep.planner.plan_builder import BURST_MAX
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 

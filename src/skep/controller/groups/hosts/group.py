@@ -7,7 +7,7 @@ from random import Random
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.hosts.logins import HostLogins
 from skep.controller.groups.hosts.roster import Roster
-from skep.controller.repository.events import EventLog
+from skep.controller.state.events import EventLog
 from skep.model.docker.engine import Node
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.hosts.host_networks import free_pool, ranges

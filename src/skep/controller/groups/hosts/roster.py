@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.repository.leader_store import LeaderStore
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import RejectedError
 from skep.model.hosts.hosts import HostRecord
 from skep.model.spec import Key, Kind

@@ -16,7 +16,7 @@ from skep.controller.operations.logs.kept import HostSearch
 from skep.controller.operations.logs.reader import workload_of
 from skep.controller.operations.logs.saved import ReadSaved, is_selected
 from skep.controller.operations.node_engines import Replica, Replicas
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.workloads.swarm.actuator import ServiceActuator
 from skep.model.errors import NotFoundError
 from skep.model.logs.kept_logs import KeptContainer, KeptQuery

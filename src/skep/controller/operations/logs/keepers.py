@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.operations.logs.kept import KeptLogs
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError
-from skep.controller.repository.documents import Documents
+from skep.controller.state.documents import Documents
 from skep.model.docker.engine import Node
 from skep.model.errors import SkepError
 from skep.model.logs.kept_logs import LogIndex, LogNodes

@@ -15,7 +15,7 @@ from skep.controller.operations.logs.recorder import Recorder
 from skep.controller.operations.logs.saved import SavedOutput, is_selected
 from skep.controller.operations.logs.stream import MergedLog
 from skep.controller.operations.node_engines import Replicas
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.formats.durations import time_text
 from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions, LogSource, LogWarning

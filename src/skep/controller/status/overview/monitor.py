@@ -12,9 +12,9 @@ from typing import TypeVar
 
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Attempt
-from skep.controller.repository.events import EventLog
-from skep.controller.repository.sandboxes import Subject, sandboxed
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.events import EventLog
+from skep.controller.state.sandboxes import Subject, sandboxed
+from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes, with_disk
 from skep.controller.status.overview.objects import ObjectSummary, summarise, tasks_of
@@ -40,8 +40,6 @@ from skep.model.views.overview import (
 )
 from skep.model.views.views import UnmanagedStackView
 from skep.model.volume_backups.transfers import OldCopy, StoredTransfers
-from skep.planner.backups.lost_nodes import ClusterBackups, advised_node, advised_wait
-from skep.planner.backups.old_copies import copy_problems
 from skep.planner.explain.problems import (
     Causes,
     Incident,
@@ -55,6 +53,8 @@ from skep.planner.explain.problems import (
 )
 from skep.planner.grouping import Circumstances, grouped
 from skep.planner.stacks.after_rollback import with_ways_out
+from skep.planner.volume_backups.lost_nodes import ClusterBackups, advised_node, advised_wait
+from skep.planner.volume_backups.old_copies import copy_problems
 from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
 
@@ -358,7 +358,7 @@ class Monitor:
 
     async def _record_events(self) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
-        self._events.end_holds(
+        self._events.end_blocks(
             key.name for key, state in self._groups.items() if state.seen and not state.seen.observed.elsewhere
         )
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.loop.backend import UnavailableActuator
 from skep.controller.loop.reconciler import LastReconcile, failure_response
-from skep.controller.repository.revisions import must_not_run
-from skep.controller.repository.stack_workloads import is_left_job
+from skep.controller.state.revisions import must_not_run
+from skep.controller.state.stack_workloads import is_left_job
 from skep.controller.status.overview.readers import cores
 from skep.controller.status.overview.releases import is_rolled_back, is_scaling, restored_by_rollback, undoable_release
 from skep.controller.status.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s

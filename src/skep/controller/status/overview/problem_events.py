@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 
 from skep.model.phrases import LIVES_ELSEWHERE
 from skep.model.views.overview import Attention, ProblemView
+from skep.planner.domains.disruptions import awaits_domain
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.problems import is_same_cause
-from skep.planner.urls.disruptions import awaits_domain
 from skep.store.documents import ReportedProblems
 
 SETTLE_S = 5.0
@@ -96,7 +96,7 @@ class ProblemEvents:
         before = self._restored.get(problem.id)
         return before if before and is_same_cause(problem, before) else None
 
-    def end_holds(self, groups: Iterable[str]) -> None:
+    def end_blocks(self, groups: Iterable[str]) -> None:
         """Stop looking for the reported holds of `groups`. This server manages them, so it cannot find those again."""
         here = set(groups) if self._restored else ()
         self._restored = {

@@ -2,9 +2,9 @@
 
 from itertools import takewhile
 
-from skep.controller.repository.image_digests import has_tag_moved
-from skep.controller.repository.revisions import complete_generations, is_in_force, revision_at, revision_to
-from skep.controller.repository.stack_history import current_deploy, rollback_target
+from skep.controller.state.image_digests import has_tag_moved
+from skep.controller.state.revisions import complete_generations, is_in_force, revision_at, revision_to
+from skep.controller.state.stack_history import current_deploy, rollback_target
 from skep.controller.status.overview.replicas import ObjectState
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.model.errors import RefusedError

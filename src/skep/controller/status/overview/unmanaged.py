@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.specs import SpecCatalog
 from skep.model.errors import NotReadyError, SkepError
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL

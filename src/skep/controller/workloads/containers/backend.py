@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from skep.controller.clusters.static import StaticClusters
 from skep.controller.loop.backend import Resolved
-from skep.controller.repository.image_digests import (
+from skep.controller.state.image_digests import (
     answer_of,
     confirmed,
     has_tag_moved,
@@ -26,7 +26,7 @@ from skep.controller.repository.image_digests import (
     settled_image,
     was_provided,
 )
-from skep.controller.repository.revisions import apply_pause, as_settled, failure_action, is_automatic, settled_spec
+from skep.controller.state.revisions import apply_pause, as_settled, failure_action, is_automatic, settled_spec
 from skep.controller.workloads.containers.actuator import ContainerActuator, ContainerWorkload
 from skep.controller.workloads.containers.adoption import Adoptions
 from skep.controller.workloads.containers.engine_choices import EngineChoices

@@ -10,8 +10,8 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.loop import cohorts
 from skep.controller.loop.backend import Resolved
-from skep.controller.repository.image_digests import is_awaited, is_due, pin_on_swarm, pinned, settled_image
-from skep.controller.repository.revisions import (
+from skep.controller.state.image_digests import is_awaited, is_due, pin_on_swarm, pinned, settled_image
+from skep.controller.state.revisions import (
     apply_pause,
     as_begun,
     failure_action,
@@ -20,7 +20,7 @@ from skep.controller.repository.revisions import (
     pause_on_failure,
     settled_spec,
 )
-from skep.controller.repository.unsaved import UnsavedRecords
+from skep.controller.state.unsaved import UnsavedRecords
 from skep.controller.volume_pins import Pins, VolumeUser
 from skep.controller.workloads.ownership import Owner, OwnerProbes
 from skep.controller.workloads.swarm import canary as service_canary
@@ -37,8 +37,8 @@ from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import Readiness, has_unsettled_template
+from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
-from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
 from skep.model.docker.images import is_of_tag, same_image
@@ -52,7 +52,7 @@ from skep.planner.members import lasting_s
 from skep.planner.render import left_fields, service_spec
 from skep.planner.render.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.render.service_spec import FIRST_FORMAT, FORMAT, NO_NAMES, Names
-from skep.planner.unsaved.fills import fill_hold, is_mounted
+from skep.planner.unsaved.fills import fill_block, is_mounted
 from skep.planner.volumes.pins import ServicePins
 from skep.ports import Clock, Engine, Secrets
 from skep.store.documents import SpecDocument, readable, spec_of
@@ -301,7 +301,7 @@ class ServiceBackend:
         if records is None or document.removed:
             return resolved
         actuator.fills = partial(records.fills, workload.cluster)
-        hold, trouble = fill_hold(workload.spec, actuator.fills())
+        hold, trouble = fill_block(workload.spec, actuator.fills())
         if not hold or resolved.desired.hold:
             return resolved
 

@@ -7,8 +7,8 @@ from contextlib import suppress
 from skep.controller.clusters.machine_identity import GROUP_TAG
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.repository.image_digests import settled_image
-from skep.controller.repository.specs import SpecCatalog
+from skep.controller.state.image_digests import settled_image
+from skep.controller.state.specs import SpecCatalog
 from skep.model.docker.images import alias, is_id, is_of_tag, same_image
 from skep.model.errors import SkepError
 from skep.model.plan import Cause

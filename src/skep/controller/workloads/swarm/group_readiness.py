@@ -10,14 +10,14 @@ from skep.controller.clusters.machine_identity import image_drift
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import KeyState, Observations
 from skep.controller.loop.reconciler import LastReconcile
-from skep.controller.repository.image_digests import has_tag_moved
-from skep.controller.repository.revisions import revision_at, sized_like
+from skep.controller.state.image_digests import has_tag_moved
+from skep.controller.state.revisions import revision_at, sized_like
 from skep.controller.workloads.swarm.group_images import GroupImages, lists
 from skep.model.docker.images import same_image
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
-from skep.planner.data_holds import holds_data, is_fallback
+from skep.planner.data_blocks import holds_data, is_fallback
 from skep.planner.members import is_current
 from skep.ports import Clock
 from skep.specs.canonical import to_json

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from skep.controller.repository.revisions import is_secret
+from skep.controller.state.revisions import is_secret
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.views.views import FieldView
 

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.loop.reconciler import backup_hold
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import stack_of
+from skep.controller.loop.reconciler import backup_block
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import stack_of
 from skep.controller.workloads.swarm.actuator import Timers, service_named
 from skep.controller.workloads.swarm.workload import ServiceWorkload
 from skep.model.docker.engine import Service
@@ -20,7 +20,7 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Record
 from skep.model.swarm.spec_time import spec_ms_of
 from skep.planner.render.service_spec import writes_to_data
-from skep.planner.stacks.deploy import removal_hold
+from skep.planner.stacks.deploy import removal_block
 from skep.ports import Clock, Engine
 from skep.store.documents import SpecDocument
 
@@ -77,7 +77,7 @@ class StackRemovals:
         """
         try:
             if is_expected and await self._may_be_renamed(stack, workload):
-                return record, backup_hold(stack.key)
+                return record, backup_block(stack.key)
             if stack.fault or len(stack_of(stack.spec).contents.services) < 2:
                 return replace(record, seen_on=""), ""
             return await self._check(stack, workload, record, is_expected)
@@ -106,11 +106,11 @@ class StackRemovals:
             self._timers.reset(record.key, _TIMER)
             return replace(record, seen_on=swarm, vanished=0), ""
         if record.vanished == generation:
-            return record, removal_hold(stack.key.name)
+            return record, removal_block(stack.key.name)
         if is_expected and record.seen_on == swarm:
             if not (others := await self._others(stack, workload.cluster, engine)):
                 self._timers.reset(record.key, _TIMER)
-                return replace(record, seen_on="", vanished=generation), removal_hold(stack.key.name)
+                return replace(record, seen_on="", vanished=generation), removal_block(stack.key.name)
             if self._timers.elapsed_s(record.key, _TIMER, others, self._clock.monotonic_s()) < QUIET_S:
                 return record, UNDECIDED
         self._timers.reset(record.key, _TIMER)

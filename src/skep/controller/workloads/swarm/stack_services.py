@@ -13,8 +13,8 @@ from itertools import takewhile
 from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop import cohorts
-from skep.controller.repository import stack_jobs
-from skep.controller.repository.image_digests import (
+from skep.controller.state import stack_jobs
+from skep.controller.state.image_digests import (
     FindAlias,
     answer_of,
     is_awaited,
@@ -23,8 +23,8 @@ from skep.controller.repository.image_digests import (
     unresolved,
     was_provided,
 )
-from skep.controller.repository.specs import SpecCatalog
-from skep.controller.repository.stack_history import current_deploy, stack_of
+from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_history import current_deploy, stack_of
 from skep.controller.workloads.swarm import completions, shelved_jobs
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo

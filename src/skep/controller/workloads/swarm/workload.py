@@ -7,8 +7,8 @@ from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
 from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
-from skep.controller.workloads.swarm.request_holds import RequestHolds
 from skep.controller.workloads.swarm.returning_drift import ReturningDrift
 from skep.model.docker.engine import Service, hosts_for
 from skep.model.json import Json, JsonObject, object_at

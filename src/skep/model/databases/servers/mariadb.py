@@ -1,4 +1,6 @@
-"""The record of `database: mariadb`. `planner/sets/recipes.py` has the functions that its scripts share with others.
+"""The record of `database: mariadb`.
+
+`planner/stack_backups/recipes.py` has the functions that its scripts share with others.
 
 The dump has the accounts as statements, and then all databases but those of the system. It never has the schema
 `mysql`: after the next restart, that would give root its old password, and lock out the image's health check.

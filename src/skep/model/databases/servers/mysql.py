@@ -1,4 +1,6 @@
-"""The record of `database: mysql`. `planner/sets/recipes.py` has the functions that its scripts share with others.
+"""The record of `database: mysql`.
+
+`planner/stack_backups/recipes.py` has the functions that its scripts share with others.
 
 A dump has accounts as statements, and then all databases but those of the system. There are two recipes:
 

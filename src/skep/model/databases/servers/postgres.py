@@ -1,4 +1,6 @@
-"""The record of `database: postgres`. `planner/sets/recipes.py` has the functions that its scripts share with others.
+"""The record of `database: postgres`.
+
+`planner/stack_backups/recipes.py` has the functions that its scripts share with others.
 
 The dump is the SQL of `pg_dumpall`, without `--clean`: that fails after a change of password, and with the template
 database of PostGIS. The load empties the copy itself. The superuser keeps the password that the service has now.
