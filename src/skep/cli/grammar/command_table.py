@@ -458,7 +458,9 @@ def _stack_transfer_commands() -> tuple[Command, ...]:
         "wait": (awaited, COPY_TIMEOUT, OUTPUT),
         "cancel": changes,
     }
-    transfers = (Command(f"stack {verb}", f"sets:{verb}", [STACK, *parameters]) for verb, parameters in rows.items())
+    transfers = (
+        Command(f"stack {verb}", f"stack_backups:{verb}", [STACK, *parameters]) for verb, parameters in rows.items()
+    )
     places = (argument("source", metavar="SERVICE[:PATH]"), argument("target", metavar="TARGET"))
     return (*transfers, Command("stack download", "download:download", [STACK, *places, at, source]))
 
@@ -479,14 +481,16 @@ def _transfer_commands(volume: click.Parameter) -> tuple[Command, ...]:
     target = argument("node", metavar="NODE", convert=node_name, completes="node")
     changes = (NODE_CLUSTER, WHY, DRY_RUN, WAITS[0], COPY_TIMEOUT, OUTPUT)
     return (
-        Command("volume backup", "backups:backup", [volume, to, during, old_node, *changes]),
-        Command("volume history", "backups:history", [volume, source, NODE_CLUSTER, ALL_RUNS, OUTPUT]),
+        Command("volume backup", "volume_backups:backup", [volume, to, during, old_node, *changes]),
+        Command("volume history", "volume_backups:history", [volume, source, NODE_CLUSTER, ALL_RUNS, OUTPUT]),
         Command(
-            "volume restore", "backups:restore", [volume, at, node, as_name, source, *REPLACES, IGNORE_SPACE, *changes]
+            "volume restore",
+            "volume_backups:restore",
+            [volume, at, node, as_name, source, *REPLACES, IGNORE_SPACE, *changes],
         ),
-        Command("volume move", "backups:move", [volume, target, to, IGNORE_SPACE, *changes]),
-        Command("volume wait", "backups:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
-        Command("volume cancel", "backups:cancel", [volume, *changes]),
+        Command("volume move", "volume_backups:move", [volume, target, to, IGNORE_SPACE, *changes]),
+        Command("volume wait", "volume_backups:wait", [volume, transfer, NODE_CLUSTER, COPY_TIMEOUT, OUTPUT]),
+        Command("volume cancel", "volume_backups:cancel", [volume, *changes]),
     )
 
 
