@@ -1,7 +1,8 @@
 """Moves a build between a node's engine and a backup repository.
 
 No job gets Docker's socket, so the files of `docker save` pass through a scratch volume. The leader streams them in or
-out through a container that never starts, and a restic job saves or fetches the volume.
+out through a container that never starts, and a restic job saves or fetches the volume. `restic backup --stdin` would
+need no volume, but accepts a truncated stream.
 """
 
 from collections.abc import AsyncIterator, Sequence
