@@ -24,7 +24,6 @@ from skep.specs.yaml_reader import TEXT_MAX as YAML_TEXT_MAX
 from skep.specs.yaml_reader import VALUES_MAX
 
 PAGE = Path(__file__).parents[2] / "docs/reference/specs.md"
-RULES = Path(__file__).parents[2] / "docs/internals/workloads.md"
 
 
 def faults(*files: str, name: str = "{}.yaml") -> list[str]:
@@ -381,7 +380,7 @@ def test_every_field_is_documented(model: type[Properties]) -> None:
 
 
 def test_the_documented_limits_are_those_that_hold() -> None:
-    page = RULES.read_text()
+    page = PAGE.read_text()
     assert [
         most for most in (DOCUMENTS_MAX, TEXT_MAX, NODES_MAX, VALUES_MAX, YAML_TEXT_MAX) if f"{most:,}" not in page
     ] == []
@@ -401,7 +400,7 @@ MISTAKES = [
 
 @pytest.mark.parametrize(("wrong", "told"), MISTAKES)
 def test_common_mistakes_are_told_as_documented(wrong: str, told: str) -> None:
-    assert told in RULES.read_text()
+    assert told in PAGE.read_text()
     assert faults((WORKLOAD % "").replace("Count: 1", wrong))[0].endswith(told)
 
 
