@@ -35,7 +35,12 @@ HTTPS_FLAG = f"--{HTTPS_SETTING}={HTTPS_MIDDLEWARE}@file"
 """This flag takes all domains down unless the proxy has the present `TRANSPORTS`."""
 
 QUICK_RELOAD_FLAG = "--providers.providersThrottleDuration=100ms"
-"""By default, Traefik applies at most one change of its routes in 2 s."""
+"""By default, Traefik applies at most one change of its routes in 2 s.
+
+With `start-first`, it must have the new container within 3.2 s, when Swarm signals the old one. Retries do not help,
+because they keep the servers that the router had when the request came. On an overloaded host with Traefik 3.7.1,
+25 releases lost 9 of 1,111 requests by default, and none with this flag.
+"""
 
 FILES_FOLDER = "/dynamic"
 FILES_FLAG = f"--providers.file.directory={FILES_FOLDER}"

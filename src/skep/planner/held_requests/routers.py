@@ -5,6 +5,9 @@ container. So its hold is a separate service without replicas, which `lbswarm` m
 
 Each of the hold's routers has the rule of one of `shop_web`'s, a priority that is higher by one, and the address
 `shop_web.` in Docker's DNS. A middleware repeats the connection to that address until the new container listens.
+
+Looping requests through the proxy's fallback router is no alternative. That bypasses allow-lists, refuses uploads, and
+delivers a POST several times.
 """
 
 from dataclasses import dataclass
