@@ -15,7 +15,7 @@ from tests.cli import reference
 from tests.cli.shell import GOLDEN
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "internals/cli.md").read_text()
+PAGE = (DOCS / "reference/cli.md").read_text()
 PROBLEMS = (DOCS / "reference/problems.md").read_text()
 
 

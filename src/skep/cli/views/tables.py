@@ -1,4 +1,4 @@
-"""Turns API views into tables and one-word states. Column names and order are stable (docs/internals/cli.md)."""
+"""Turns API views into tables and one-word states. Column names and order are stable (docs/reference/cli.md)."""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
