@@ -15,7 +15,7 @@ from tests.api.running import Running, running
 from tests.api.whole import WholeFront
 
 DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "reference/api.md").read_text() + (DOCS / "internals/api.md").read_text()
+PAGE = (DOCS / "reference/api.md").read_text()
 COMMANDS = re.findall(r"^    (curl .*)$", PAGE, re.MULTILINE)
 ENDLESS = 28
 """curl's exit code for time that is up."""

@@ -1,4 +1,4 @@
-"""The WebSocket that sends a dump, file or folder from a backup. docs/internals/api.md describes its messages."""
+"""The WebSocket that sends a dump, file or folder from a backup. docs/reference/api.md describes its messages."""
 
 import asyncio
 from collections.abc import AsyncIterator

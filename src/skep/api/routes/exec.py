@@ -1,4 +1,4 @@
-"""The WebSocket that runs a command in a replica. docs/internals/api.md describes its messages."""
+"""The WebSocket that runs a command in a replica. docs/reference/api.md describes its messages."""
 
 from dataclasses import asdict
 from functools import partial

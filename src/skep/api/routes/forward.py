@@ -1,4 +1,4 @@
-"""The WebSocket that names the target of `skep forward`. docs/internals/api.md describes its messages."""
+"""The WebSocket that names the target of `skep forward`. docs/reference/api.md describes its messages."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict
