@@ -268,7 +268,7 @@ def test_ctrl_c_at_a_prompt_restores_the_terminal(url: str, host: SshHost, is_de
 def test_completion_never_prompts(url: str, host: SshHost) -> None:
     asked = {"_SKEP_COMPLETE": "bash_complete", "COMP_WORDS": "skep wait w", "COMP_CWORD": "2", "SKEP_SERVER": url}
     host.add_passphrase()
-    patient = f"from skep.cli import ssh_client; ssh_client.QUIET_LOGIN_S = {DEADLINE_S}; {PROGRAM[-1]}"
+    patient = f"from skep.cli.connection import ssh_client; ssh_client.QUIET_LOGIN_S = {DEADLINE_S}; {PROGRAM[-1]}"
     with Terminal([*PROGRAM[:-1], patient], os.environ | asked) as terminal:
         assert (terminal.exit_code(), terminal.text.strip()) == (0, "")
     eventually(lambda: "[preauth]" in (host.folder / "log").read_text(), True)

@@ -46,9 +46,8 @@ def set_secret(value: bytes, *arguments: str) -> Result:
         (b"sesame\n", ("--raw",), b"sesame\n"),
         (b"A=1\nB=2\n", (), b"A=1\nB=2\n"),
         (b"\xff\x80\n", (), b"\xff\x80\n"),
-        (b"\xef\xbb\xbfsesame\r\n", (), b"sesame"),
+        (b"\xef\xbb\xbfsesame\r\n", (), b"\xef\xbb\xbfsesame\r\n"),
         (b"\xef\xbb\xbfsesame\r\n", ("--raw",), b"\xef\xbb\xbfsesame\r\n"),
-        ("sésame\r\n".encode("utf-16"), (), "sésame".encode()),
         (b"\xff\xfeabcd", (), b"\xff\xfeabcd"),
     ],
 )

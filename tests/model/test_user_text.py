@@ -1,4 +1,4 @@
-"""Every reader of users' files takes UTF-16, and names the line of a no-break space."""
+"""Every reader of users' files takes UTF-16, and refuses a misplaced no-break space."""
 
 import json
 from pathlib import Path
@@ -53,9 +53,6 @@ def test_a_truncated_utf_16_file_is_refused_as_such(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("a.json", '{"Name": "web",\n"Image":\n\xa0"web:1"}'),
-        ("stdin", '{"Name": "web",\n"Image": "web:1",\n\xa0\xa0"Count": 1}'),
-        ("a.yaml", "Name: web\nImage: web:1\nCount:\xa01\nMode: replicated\n"),
         ("a.yaml", "Name: web\nLabels:\n  \xa0\xa0team: a\nImage: web:1\n"),
         ("a.yaml", "Name: web\nEnv:\n  -\xa0A=b\nImage: web:1\n"),
         ("a.yaml", "Name: web\nEnv:\n  - A=b\u202f# a comment\nImage: web:1\n"),
@@ -63,7 +60,7 @@ def test_a_truncated_utf_16_file_is_refused_as_such(tmp_path: Path) -> None:
     ],
 )
 def test_a_misplaced_no_break_space_is_named_with_its_line(tmp_path: Path, name: str, text: str) -> None:
-    named = r"(:3: |line 3[:,] )(this is not JSON: )?replace the no-break space with a space"
+    named = r"(:3: |line 3[:,] )replace the no-break space with a space"
     with pytest.raises(InvalidError, match=named):
         parse([SourceFile(name, text)])
     (tmp_path / name).write_text(text)
@@ -72,27 +69,12 @@ def test_a_misplaced_no_break_space_is_named_with_its_line(tmp_path: Path, name:
 
 
 @pytest.mark.parametrize(
-    ("text", "line"),
-    [
-        ("Name: web\nImage:\xa0web:1\nCount: 1\n", 2),
-        ("Name: web\nImage:\xa0web:1\n\n# a\nCount: 1\n", 2),
-    ],
+    ("name", "text"),
+    [("a.yaml", "Name: web\nImage:\xa0web:1\nCount: 1\n"), ("a.json", '{"Name": "web",\n"Image":\n\xa0"web:1"}')],
 )
-def test_a_no_break_space_that_breaks_yaml_is_the_only_error(tmp_path: Path, text: str, line: int) -> None:
-    told = f"{line}: replace the no-break space with a space"
-    with pytest.raises(InvalidError) as caught:
-        parse([SourceFile("a.yaml", text)])
-    assert [str(fault) for fault in caught.value.faults] == [f"a.yaml:{told}"]
-    (tmp_path / "a.yaml").write_text(text)
-    with pytest.raises(log.FatalError, match=f"^[^;]*{told}$"):
-        read_document(str(tmp_path / "a.yaml"))
-    with pytest.raises((CommandError, InvalidError), match=f"^.*a.yaml:{told}$"):
-        load_stack([str(tmp_path / "a.yaml")], "shop")
-
-
-def test_a_distant_no_break_space_hides_no_syntax_error() -> None:
-    with pytest.raises(InvalidError, match=r"a.yaml:4: invalid YAML: .*; in line 2, replace"):
-        parse([SourceFile("a.yaml", "Name: |\n  oui\xa0!\nCount: 1\nImage: a: b\n")])
+def test_a_no_break_space_that_breaks_the_syntax_gets_the_parsers_error(name: str, text: str) -> None:
+    with pytest.raises(InvalidError, match=rf"{name}:3: (invalid YAML|this is not JSON)"):
+        parse([SourceFile(name, text)])
 
 
 def test_no_break_spaces_in_text_are_kept() -> None:
@@ -101,11 +83,11 @@ def test_no_break_spaces_in_text_are_kept() -> None:
     assert parse([SourceFile("a.yaml", text)])[0].spec == parse([SourceFile("a.json", as_json)])[0].spec
 
 
-def test_settings_name_a_no_break_space(tmp_path: Path) -> None:
+def test_settings_name_the_line_of_a_no_break_space(tmp_path: Path) -> None:
     (tmp_path / "skep.toml").write_text('# a\xa0\nsocket\xa0= "/run/s"\n')
-    with pytest.raises(InvalidError, match="in line 2, replace the no-break space"):
+    with pytest.raises(InvalidError, match=r"is not TOML: .*line 2"):
         load({"state_dir": str(tmp_path)}, {})
-    with pytest.raises(CommandError, match="in line 2, replace the no-break space"):
+    with pytest.raises(CommandError, match=r"is not TOML: .*line 2"):
         socket_path(None, str(tmp_path), {})
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from skep.cli.top.notable import ROUTINE
+from skep.controller.state.routine_events import RoutineMarker
 from skep.model.state import Event
 from tests.cli.top.overviews import NOW_S, healthy
 from tests.web.browser import checked_page, visit
@@ -35,14 +35,14 @@ def page(browser: Browser, scripted: ScriptedSite) -> Iterator[Page]:
 
 def open_with(page: Page, scripted: ScriptedSite, *events: tuple[str, str, str]) -> None:
     """Open the overview of a server with these events, each a key, a reason and a message."""
-    scripted.set_events(Event(seq, NOW_S - 600 + seq, *event) for seq, event in enumerate(events, 1))
+    logged = (Event(seq, NOW_S - 600 + seq, *event) for seq, event in enumerate(events, 1))
+    scripted.set_events(map(RoutineMarker().marked, logged))
     visit(page, scripted.link())
 
 
 def test_routine_events_do_not_push_out_the_others(page: Page, scripted: ScriptedSite) -> None:
     removal = "stack/shop", "Pruned", "generation 4: removing cache"
-    routine_in_top = [("repository/offsite", reason, "as planned") for reason in ROUTINE]
-    open_with(page, scripted, removal, BACKUP, *routine_in_top * 3)
+    open_with(page, scripted, removal, BACKUP, *(RUN, CHECK, PRUNE) * 9)
     expect(page.locator(".recent-events li p")).to_have_text([f"shop {BACKUP[2]}", f"shop Pruned: {removal[2]}"])
 
 

@@ -126,7 +126,7 @@ def _call(command: Command, values: dict[str, object], arguments: list[str]) -> 
         return command.load()(**command.fixed, **values)
     servers = {option.name: cast(str | None, values[option.name]) for option in SERVERS}
     if values["no_color"]:
-        os.environ["NO_COLOR"] = "1"  # rich reads this variable too
+        os.environ["NO_COLOR"] = "1"
     repeat_server(_server_flags(servers), (row.name for row in COMMANDS if row.client))
     with closing(find_client(servers)) as client:
         if command.runs_command:

@@ -492,13 +492,16 @@ class EngineView(TypedDict):
     error: str
 
 class Event(TypedDict):
-    """An entry in the event log, with its wall time. `seq` always increases."""
+    """An entry in the event log, with its wall time. `seq` always increases.
+
+    `isRoutine`: it reports recurring work that went as planned, and ends no failure. Overviews leave it out."""
 
     seq: int
     atSeconds: float
     key: str
     reason: str
     message: str
+    isRoutine: bool
 
 class ExecExited(TypedDict):
     """The last message of a command, with its exit code. `error` is empty if the command exited by itself."""

@@ -1,5 +1,6 @@
 """The parts of a stack. Each holds the Engine API body that `docker stack deploy` would send for it."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
@@ -53,6 +54,11 @@ class Dependency:
     service: str
     condition: Literal["started", "healthy", "completed"] = "started"
     required: bool = True
+
+
+def awaited_jobs(dependencies: Iterable[Iterable[Dependency]]) -> set[str]:
+    """The services that others wait for to complete. `dependencies` has the `depends_on` of each service."""
+    return {need.service for needs in dependencies for need in needs if need.condition == "completed"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,8 +225,7 @@ class StackContents:
     @property
     def awaited(self) -> set[str]:
         """The services that others wait for to complete."""
-        needs = (need for service in self.services for need in service.depends_on)
-        return {need.service for need in needs if need.condition == "completed"}
+        return awaited_jobs(service.depends_on for service in self.services)
 
 
 @dataclass(frozen=True, slots=True)

@@ -801,13 +801,17 @@ class ClusterState:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An entry in the event log, with its wall time. `seq` always increases."""
+    """An entry in the event log, with its wall time. `seq` always increases.
+
+    `isRoutine`: it reports recurring work that went as planned, and ends no failure. Overviews leave it out.
+    """
 
     seq: int
     at_s: float
     key: str
     reason: str
     message: str
+    is_routine: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from skep.model.docker.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.formats.timetable import schedule_fault
 from skep.model.hosts.firewall import PEER_PORT
-from skep.model.user_text import decode, space_hint
+from skep.model.user_text import decode
 from skep.settings.definitions import (
     SETTINGS,
     SOCKET_PATH_MAX,
@@ -584,7 +584,7 @@ def read_document(config: Path, *, named: bool, may_be_pipe: bool = False) -> tu
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
-        return {}, [Fault(f"is not TOML: {error}{space_hint(text)}", file=str(config))]
+        return {}, [Fault(f"is not TOML: {error}", file=str(config))]
     return document, take_misplaced(document, str(config))
 
 

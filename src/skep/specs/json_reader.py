@@ -13,7 +13,6 @@ from typing import NewType
 
 from skep.model.errors import Fault
 from skep.model.json import Json, RawJson
-from skep.model.user_text import NO_BREAK_SPACES, REPLACE_SPACE
 
 # --- The document tree
 
@@ -342,7 +341,5 @@ class _Reader:
 
     def _unexpected(self, wanted: str) -> UnreadableError:
         char = self._text[self._at : self._at + 1]
-        if char and char in NO_BREAK_SPACES:
-            return UnreadableError(f"this is not JSON: {REPLACE_SPACE}", self._line())
         found = repr(char) if char else "the end of the file"
         return UnreadableError(f"this is not JSON: expected {wanted}, found {found}", self._line())

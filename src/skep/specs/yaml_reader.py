@@ -24,11 +24,7 @@ from ruamel.yaml.events import (
 from skep.model.errors import Fault
 from skep.model.user_text import (
     REPLACE_OR_QUOTE,
-    REPLACE_SPACE,
     has_misplaced_space,
-    is_next_to,
-    no_break_line,
-    space_hint,
 )
 from skep.specs.json_reader import (
     DEPTH_MAX,
@@ -243,13 +239,8 @@ def _events(text: str) -> Iterator[Event]:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 0
-        space_line = no_break_line(text)
-        if is_next_to(text, space_line, line):
-            raise UnreadableError(REPLACE_SPACE, space_line) from error
         told = " ".join(part for part in (error.context, error.problem) if part)
-        raise UnreadableError(
-            f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}{quoting_hint(text, line)}", line
-        ) from error
+        raise UnreadableError(f"invalid YAML: {told[:SHOWN_MAX]}{quoting_hint(text, line)}", line) from error
     except (YAMLError, ValueError, OverflowError) as error:
         first = (str(error).strip() or "unreadable").splitlines()[0]
         raise UnreadableError(f"invalid YAML: {first[:SHOWN_MAX]}", 0) from error

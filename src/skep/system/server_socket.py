@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from skep.model.user_text import decode, space_hint
+from skep.model.user_text import decode
 
 SYSTEM_STATE_DIR = "/var/lib/skep"
 SOCKET_NAME = "skep.sock"
@@ -126,5 +126,5 @@ def _configured(config: str, default: str) -> str:
     except ImportError as error:
         raise SettingsError(f"can't read {config}: this Python is older than 3.11") from error
     except ValueError as error:
-        raise SettingsError(f"{config} is not TOML: {error}{space_hint(text)}") from error
+        raise SettingsError(f"{config} is not TOML: {error}") from error
     return os.path.expanduser(socket) if isinstance(socket, str) else ""

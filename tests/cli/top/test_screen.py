@@ -12,6 +12,7 @@ from skep.cli.top import state
 from skep.cli.top.screen import Action, Screen, complete_frame
 from skep.cli.top.symbols import GLYPHS, glyphs
 from skep.cli.top.text import SELECTED, countdown, text_of, to_ascii
+from skep.controller.state.routine_events import RoutineMarker
 from skep.model.domains.urls import UrlState, UrlView
 from skep.model.state import Event
 from skep.model.views.overview import (
@@ -161,7 +162,8 @@ def test_the_overview_omits_routine_events_unless_they_end_a_failure() -> None:
         *[("workload/report", "RunSucceeded"), ("repository/offsite", "Checked"), ("repository/offsite", "Pruned")] * 9,
     ]
     user = User(healthy(), height=40)
-    user.look(events=tuple(as_json(Event(seq, NOW_S, *one, f"#{seq}")) for seq, one in enumerate(reported, 1)))
+    logged = (Event(seq, NOW_S, *one, f"#{seq}") for seq, one in enumerate(reported, 1))
+    user.look(events=tuple(map(as_json, map(RoutineMarker().marked, logged))))
     assert re.findall(r"#(\d+)", user.text) == ["5", "3", "2", "1"]
     user.press("e")
     assert len(re.findall(r"#\d+", user.text)) == len(reported)

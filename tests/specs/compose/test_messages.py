@@ -77,7 +77,7 @@ def test_errors_do_not_quote_a_badly_written_password(password: str) -> None:
 
 
 def test_invisible_characters_are_named() -> None:
-    assert "1.yml:1: replace the no-break space with a space" in errors("name:\xa0shop\n" + web())[-1]
+    assert "1.yml:1: replace the no-break space with a space" in errors("name: shop\xa0\n" + web())[-1]
     assert "a:1: expected NAME=VALUE" in errors(web("env_file: a"), files={"a": "A\xa0=1"})[0]
     assert "carriage return" in read(web("env_file: a"), files={"a": "A=1\rB=2"}).warnings[0].message
 

@@ -87,7 +87,7 @@ def set_variables(stack: str, words: tuple[str, ...], file_name: str) -> None:
 def _read_one(stack: str, name: str, file_name: str) -> str:
     check_asked_name(stack, name)
     flags = ["--file", file_name] if file_name else []
-    value = read_value(name, command=shlex.join(["skep", "env", "set", stack, name, *flags]))
+    value = read_value(name, command=shlex.join(["skep", "env", "set", stack, name, *flags]), is_text=True)
     check_input(stack, name, value)
     return value.decode(errors="surrogateescape")
 

@@ -21,7 +21,7 @@ _PROTECTED = f"{STORE_KEY} must stay as it is: no other key opens the servers' s
 def set_secret(name: str, extra: tuple[str, ...], replace: bool, raw: bool) -> None:
     """Encrypt a value from standard input or a prompt.
 
-    A single line of text loses its line end and byte order mark, so `echo` adds nothing to a password.
+    A single line of text loses its line end, so `echo` adds nothing to a password.
     Other values are stored exactly.
     A stack gets the value with the next `skep deploy` or push, and skep.toml with the next `skep install`.
 

@@ -145,13 +145,22 @@ def brief_progress(*, verbose: bool) -> Iterator[None]:
     if not is_brief(verbose=verbose):
         yield
         return
+    with drawing_board() as board:
+        token = _active.set(board)
+        try:
+            yield
+        finally:
+            _active.reset(token)
+
+
+@contextmanager
+def drawing_board() -> Iterator[Board]:
+    """A board on standard error, which must be a terminal. Other output on that terminal settles it."""
     board = Board(sys.stderr)
-    output = cast("TextIO", _SettlingStream(sys.stdout, board))
+    output = cast("TextIO", _SettlingStream(sys.stdout, board)) if sys.stdout.isatty() else sys.stdout
     errors = cast("TextIO", _SettlingStream(sys.stderr, board))
-    token = _active.set(board)
     try:
         with redirect_stdout(output), redirect_stderr(errors):
-            yield
+            yield board
     finally:
-        _active.reset(token)
         board.settle()

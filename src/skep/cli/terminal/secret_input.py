@@ -1,11 +1,11 @@
 """Reads a secret value from standard input, or from a prompt without echo."""
 
-import codecs
 import os
 import select
 import sys
 import termios
 import tty
+from contextlib import suppress
 
 from skep.cli.terminal.errors import CommandError
 from skep.installation.secrets import VALUE_BYTES_MAX
@@ -18,8 +18,11 @@ PASTE_S = 0.1
 """Input that follows a line this quickly was pasted with it."""
 
 
-def read_value(name: str, *, command: str, raw: bool = False) -> bytes:
-    """The value of `name`, for `command`. Unless `raw`, a single line loses its end. Raises CommandError."""
+def read_value(name: str, *, command: str, raw: bool = False, is_text: bool = False) -> bytes:
+    """The value of `name`, for `command`. Unless `raw`, a single line loses its end. Raises CommandError.
+
+    A value that `is_text` becomes UTF-8.
+    """
     if sys.stdin is None:
         raise CommandError("standard input is closed")
     try:
@@ -28,8 +31,11 @@ def read_value(name: str, *, command: str, raw: bool = False) -> bytes:
         raise CommandError("cannot read the value; nothing was changed") from error
     if len(value) > VALUE_BYTES_MAX:
         raise CommandError(f"a secret may have at most {VALUE_BYTES_MAX} bytes, as in a Swarm")
+    if is_text:
+        with suppress(UnicodeDecodeError):  # the caller refuses such bytes
+            value = decode(value).encode()
     if not raw:
-        value = _without_line_end(_without_mark(value))
+        value = _without_line_end(value)
     if not value:  # usually from a failed command before the pipe
         raise CommandError("the value is empty; nothing was changed")
     return value
@@ -97,20 +103,6 @@ def _hidden_input(prompt: str) -> bytes:
         termios.tcsetattr(terminal, termios.TCSAFLUSH, usual)
         sys.stderr.write("\n")
     return value.rstrip(b"\r\n")
-
-
-def _without_mark(value: bytes) -> bytes:
-    """A single line of text in UTF-8, without the byte order mark that Windows adds. Any other value stays as it is.
-
-    A binary key may begin like UTF-16 by chance. So that counts as text only in ASCII, or with a line end.
-    """
-    try:
-        text = decode(value)
-    except UnicodeDecodeError:
-        return value
-    line = text.removesuffix("\n").removesuffix("\r")
-    is_text = value.startswith(codecs.BOM_UTF8) or text.isascii() or text.endswith("\n")
-    return text.encode() if is_text and line.replace("\t", "").isprintable() else value
 
 
 def _without_line_end(value: bytes) -> bytes:

@@ -12,7 +12,6 @@ from skep.cli.responses import (
 )
 from skep.cli.terminal.output import display_width
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
-from skep.cli.top.notable import notable
 from skep.cli.top.pane import Pane
 from skep.cli.top.state import DESCRIBED, HEALTHY, Overview, Search, State, Subject
 from skep.cli.top.summary import ProblemList, domain_list, event_parts, title, totals, unmanaged_lines
@@ -148,7 +147,7 @@ class OverviewPage(Page):
 
     def _recent_events(self, state: State) -> list[Event]:
         """The notable events, newest first. A search also finds the routine ones."""
-        return _events(state, self.query) if self.query else notable(state.events)[::-1]
+        return [event for event in _events(state, self.query) if self.query or not event.get("isRoutine")]
 
     def _unmanaged_height(self, height: int, grid_needs: int) -> int:
         """The height of the pane of unmanaged stacks.

@@ -18,7 +18,7 @@ from typing import Protocol
 from skep.cli.connection.client import Client
 from skep.cli.connection.polling import POLL_S, poll, reject_stale
 from skep.cli.responses import ChangeView, KeyView, MemberView, Status
-from skep.cli.terminal.board import STATUS, Board, active_board
+from skep.cli.terminal.board import STATUS, Board, active_board, drawing_board
 from skep.cli.terminal.errors import (
     CommandError,
     ConnectionLostError,
@@ -157,12 +157,8 @@ def open_progress(quiet: bool = False) -> Iterator[ProgressDisplay]:
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield PlainProgress()
         return
-    from rich.console import Console  # noqa: PLC0415 - the terminal library
-    from rich.live import Live  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
-    with Live(console=Console(stderr=True), auto_refresh=False) as live:
-        yield LiveProgress(lambda text: live.update(Text(text, no_wrap=True, overflow="ellipsis"), refresh=True))
+    with drawing_board() as board:
+        yield LiveProgress(lambda text: board.show({f"line {at}": line for at, line in enumerate(text.splitlines())}))
 
 
 # --- Polling

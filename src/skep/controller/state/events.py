@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import islice
 
 from skep.concurrent_writes import finish_all
+from skep.controller.state.routine_events import RoutineMarker
 from skep.model.errors import RefusedError, SkepError, shortened
 from skep.model.spec import Key, Kind
 from skep.model.state import Event
@@ -44,9 +45,9 @@ WARNING_REASONS = frozenset(
 )
 """The reasons of events that are logged as warnings."""
 
-ROUTINE_REASONS = frozenset(
+MINOR_REASONS = frozenset(
     {
-        # The steps of a release. Its request and its result are not routine.
+        # The steps of a release. Its request and its result are not minor.
         "CommitRead",
         "BuildCopied",
         "BuildRetagged",
@@ -76,7 +77,7 @@ ROUTINE_REASONS = frozenset(
 class EventLog:
     """At most `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`.
 
-    The newer half is complete, so clients that follow it miss nothing. The older half loses its routine events first.
+    The newer half is complete, so clients that follow it miss nothing. The older half loses its minor events first.
     """
 
     def __init__(self, store: Store, clock: Clock, kept: int) -> None:
@@ -84,7 +85,8 @@ class EventLog:
         self._clock = clock
         self._kept = kept
         self._events: list[Event] = []
-        self._routine: deque[int] = deque()  # the numbers of the routine events
+        self._minor: deque[int] = deque()  # the numbers of the minor events
+        self._marker = RoutineMarker()
         self._unwritten: dict[int, Event] = {}
         self._expired: set[int] = set()  # the numbers of dropped events that the store may still have
         self._sent = 0  # the highest number that may have reached the store
@@ -101,7 +103,7 @@ class EventLog:
         for stored in listed[loaded:]:
             self._next = _number(stored.key) + 1
             with suppress(RefusedError):
-                self._keep(decode(Event, stored.value))
+                self._keep(self._marker.marked(decode(Event, stored.value)))
         self._loaded_path = listed[-1].key
         self._sent = self.newest
         left_out = {_number(stored.key) for stored in listed} - {event.seq for event in self._events}
@@ -110,6 +112,7 @@ class EventLog:
     def say(self, key: Key | str, reason: str, message: str) -> Event:
         """Record an event without logging it. The next `flush` stores it."""
         event = Event(self._next, self._clock.wall_s(), str(key), reason, shortened(message, MESSAGE_MAX))
+        event = self._marker.marked(event)
         self._next += 1
         self._unwritten[event.seq] = event
         self._keep(event)
@@ -118,21 +121,21 @@ class EventLog:
     def _keep(self, event: Event) -> None:
         """Add an event. If the log is full, drop another one."""
         self._events.append(event)
-        if _is_routine(event):
-            self._routine.append(event.seq)
+        if _is_minor(event):
+            self._minor.append(event.seq)
         if len(self._events) > self._kept:
-            has_old_routine = self._routine and self._is_old(self._routine[0])
-            self._drop(self._routine[0] if has_old_routine else self._events[0].seq)
+            has_old_minor = self._minor and self._is_old(self._minor[0])
+            self._drop(self._minor[0] if has_old_minor else self._events[0].seq)
 
     def _is_old(self, seq: int) -> bool:
         """Whether an event has left the newer half of the log."""
         return self.newest - seq >= self._kept / 2
 
     def _drop(self, seq: int) -> None:
-        """Drop the oldest event, or the oldest routine one."""
+        """Drop the oldest event, or the oldest minor one."""
         event = self._events.pop(bisect_left(self._events, seq, key=lambda event: event.seq))
-        if _is_routine(event):
-            self._routine.popleft()
+        if _is_minor(event):
+            self._minor.popleft()
         self._unwritten.pop(seq, None)
         if seq <= self._sent:
             self._expired.add(seq)
@@ -188,10 +191,10 @@ class EventLog:
         return self._next - 1
 
 
-def _is_routine(event: Event) -> bool:
+def _is_minor(event: Event) -> bool:
     """Whether a full log drops the event first. A release configures each service, whose revisions record that too."""
     is_workload_revision = event.reason == "Configured" and event.key.startswith(f"{Kind.WORKLOAD}/")
-    return is_workload_revision or event.reason in ROUTINE_REASONS
+    return is_workload_revision or event.reason in MINOR_REASONS
 
 
 def _number(path: str) -> int:

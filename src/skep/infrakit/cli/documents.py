@@ -12,12 +12,8 @@ from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, r
 from skep.infrakit.cli.log import FatalError
 from skep.model.user_text import (
     REPLACE_OR_QUOTE,
-    REPLACE_SPACE,
     decode,
     has_misplaced_space,
-    is_next_to,
-    no_break_line,
-    space_hint,
 )
 
 YAML_SUFFIXES = (".yaml", ".yml")
@@ -28,13 +24,7 @@ def read_document(name: str) -> str:
 
     Raises FatalError, with Go's text where InfraKit has one.
     """
-    text = _read(name)
-    try:
-        return _as_json(text, name)
-    except FatalError as error:
-        if REPLACE_SPACE not in str(error) and (hint := space_hint(text)):
-            raise FatalError(f"{error}{hint}") from error
-        raise
+    return _as_json(_read(name), name)
 
 
 def _as_json(text: str, name: str) -> str:
@@ -173,12 +163,7 @@ def json_of_yaml(text: str) -> str:
         return _Writer().write(YAML(typ="safe", pure=True).compose(text))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        where = ""
-        if mark:
-            line = no_break_line(text)
-            if is_next_to(text, line, mark.line + 1):
-                raise FatalError(f"yaml: line {line}: {REPLACE_SPACE}") from error
-            where = f"line {mark.line + 1}: "
+        where = f"line {mark.line + 1}: " if mark else ""
         raise FatalError(f"yaml: {where}{error.problem or error.context}") from error
     except YAMLError as error:
         raise FatalError(f"yaml: {error}") from error

@@ -10,7 +10,7 @@ from enum import StrEnum
 
 from skep.model.lifecycle import Stop
 from skep.model.phrases import NOT_UNDONE, SERVICE_FAILED, without_advice
-from skep.model.stack import Dependency
+from skep.model.stack import Dependency, awaited_jobs
 from skep.model.state import Condition, ConditionType
 from skep.model.views.views import KeyView, ObjectPlanView
 from skep.planner.explain.messages import (
@@ -363,8 +363,7 @@ def _workload_status(facts: StackFacts, service: ServiceFacts, view: KeyView, wa
 
 def _is_awaited_job(name: str, services: Sequence[ServiceFacts]) -> bool:
     """Whether another service waits for this one to complete."""
-    needs = (need for service in services for need in service.depends_on)
-    return any(need.service == name and need.condition == "completed" for need in needs)
+    return name in awaited_jobs(service.depends_on for service in services)
 
 
 def _up_status(view: KeyView) -> ServiceStatus:

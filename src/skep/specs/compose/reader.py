@@ -13,7 +13,7 @@ from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.remarks import Severity
 from skep.model.sandboxes import Sandbox
-from skep.model.stack import StackContents, StackData, StackService
+from skep.model.stack import StackContents, StackData, StackService, awaited_jobs
 from skep.model.stacks.closing import closed
 from skep.specs.compose import (
     backups,
@@ -252,7 +252,7 @@ def _services(namespace: Namespace, sources: Files, built: Sequence[ServiceBuild
     schedules.take_over_labels(project, report)
     add_release_jobs(project, built, report)
     depends_on = dependencies(project, report)
-    awaited = {need.service for entries in depends_on.values() for need in entries if need.condition == "completed"}
+    awaited = awaited_jobs(depends_on.values())
     add_swarm_defaults(namespace, awaited)
     services = tuple(
         stack_service(service, namespace, sources, entries, must_complete=service in awaited)

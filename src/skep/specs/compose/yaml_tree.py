@@ -13,7 +13,7 @@ from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner, ScannerError
 from ruamel.yaml.tokens import ScalarToken
 
-from skep.model.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line
+from skep.model.user_text import REPLACE_OR_QUOTE, has_misplaced_space
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
 from skep.specs.yaml_reader import quoting_hint
 
@@ -94,11 +94,7 @@ def parse(text: str, file: str, report: Report) -> Node | None:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line = mark.line + 1 if mark else 0
-        space_line = no_break_line(text)
-        if not is_next_to(text, space_line, line):
-            report.error(Place(file, line), f"invalid YAML: {_problem(error)}{quoting_hint(text, line)}")
-        if space_line:
-            report.error(Place(file, space_line), REPLACE_SPACE)
+        report.error(Place(file, line), f"invalid YAML: {_problem(error)}{quoting_hint(text, line)}")
     except ReaderError as error:
         report.error(Place(file, text.count("\n", 0, error.position) + 1), "invalid YAML: control character")
     except (YAMLError, ValueError, OverflowError, AssertionError):

@@ -454,6 +454,7 @@ export interface Event {
   key: string;
   reason: string;
   message: string;
+  isRoutine: boolean;
 }
 
 export interface ExecExited {
