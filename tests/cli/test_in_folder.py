@@ -109,7 +109,7 @@ def test_a_command_on_a_terminal_passes_a_silent_manager(
     host: SshHost, front: FrontDouble, tmp_path: Path, line: str
 ) -> None:
     host.configure(SILENT_FIRST)
-    patient = f"from skep.cli import ssh_client; ssh_client.LOGIN_S = 3600; {PROGRAM[-1]}"
+    patient = f"from skep.cli.connection import ssh_client; ssh_client.LOGIN_S = 3600; {PROGRAM[-1]}"
     (tmp_path / "web").mkdir()
     with web_running(front, tmp_path / "web") as server:
         host.on_login(f"export SKEP_SOCKET={server.path}")

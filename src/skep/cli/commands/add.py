@@ -80,11 +80,7 @@ def add(
     if sandbox_of is not None:
         if any((directory, update, files, service, port, mounts, data, release, checks, *replies.values())):
             raise CommandError("--sandbox-of takes no DIR, and no options but --domain, --env and --inherit")
-        answers = answers_for(".")
-        folder = Folder.open()
-        old_format = folder.marker.format
-        add_sandbox(folder, name, sandbox_of, answers.domain, inherited, answers.variables)
-        announce_format(folder, old_format)
+        _add_sandbox(name, sandbox_of, inherited, answers_for("."))
         return
     if inherited:
         raise CommandError("--inherit applies only with --sandbox-of")
@@ -94,6 +90,13 @@ def add(
         _update(name, directory, answers_for, command, is_short=is_short)
     else:
         _add(name, directory, answers_for(directory), command, is_short=is_short)
+
+
+def _add_sandbox(name: str, of: str, inherited: tuple[str, ...], answers: Answers) -> None:
+    folder = Folder.open()
+    old_format = folder.marker.format
+    add_sandbox(folder, name, of, answers.domain, inherited, answers.variables)
+    announce_format(folder, old_format)
 
 
 def _add(name: str, directory: str, answers: Answers, command: list[str], *, is_short: bool) -> None:
