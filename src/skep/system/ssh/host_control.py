@@ -32,7 +32,10 @@ LOGIN_RETRY_WAIT_S = 5.0
 """How long a call waits for the next login to a host whose last login failed."""
 APT_LOCK_S = 600
 ELECTION_S = 20
-"""The managers of a Swarm elect a new leader 10 to 20 s after they have last heard from the old one."""
+"""The managers of a Swarm elect a new leader 10 to 20 s after they have last heard from the old one.
+
+A leader that reboots stays down this long. If it returned sooner, it could give the proxies outdated addresses.
+"""
 PORT_S = 3
 """The time for a port to connect and to answer."""
 PORTS_AT_ONCE = 100
