@@ -3,6 +3,9 @@
 A label of the *head* config holds the manifest, and an update of that label by its version is the compare-and-set.
 The manifest has the latest changes, and lists the segments with all older ones. The content of a config is immutable.
 
+A write that has returned is on a majority of the managers. A raft leader that is cut off answers reads until it steps
+down. A server that uses it can therefore see old data, but can neither write nor renew its lease.
+
 `swarm_format.py` defines the manifest and its encryption, `swarm_segments.py` writes and merges the segments, and
 `swarm_managers.py` finds a manager that responds.
 """
