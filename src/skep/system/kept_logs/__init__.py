@@ -3,5 +3,8 @@
 The *keeper* (`keeper.py`) is a unit that `skep install` sets up. A server sends `search.py` to a host with each query.
 Both run on the host's own Python, from 3.8 on, without skep: `programs.py` joins each with `files.py` into one text.
 
+Hard links to Docker's own files lose nothing, and restart nothing. Another log driver would restart every service, and
+journald drops lines under load.
+
 Read `files.py` first.
 """
