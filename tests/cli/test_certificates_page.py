@@ -17,7 +17,7 @@ from tests.conditions import until
 from tests.engines.host import host_engine
 
 DOCS = Path(__file__).parents[2] / "docs"
-REFERENCE = (DOCS / "internals/access.md").read_text()
+REFERENCE = (DOCS / "reference/certificates.md").read_text()
 PAGES = (DOCS / "access.md").read_text() + (DOCS / "own-server.md").read_text() + REFERENCE
 FOUND = re.findall(r"^```sh ?(\w*)\n(.*?)^```$", PAGES, re.MULTILINE | re.DOTALL)
 BLOCKS = dict(FOUND)

@@ -99,7 +99,7 @@ def install(secrets: Secrets) -> FolderSettings:
 
 def run_block(name: str, directory: str) -> None:
     """Run a named block of the manual, with this directory as `$certs`."""
-    pages = guides.ACCESS + (guides.ROOT / "docs/internals/access.md").read_text()
+    pages = guides.ACCESS + (guides.ROOT / "docs/reference/certificates.md").read_text()
     [script] = re.findall(rf"```sh {name}\n(.*?)```", pages, re.S)
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     subprocess.run(["bash", "-ec", script], env=os.environ | {"PATH": path, "certs": directory}, check=True)
