@@ -77,11 +77,23 @@ def add(
         variables=variables,
         replies=replies,
     )
-    if sandbox_of is not None:
-        if any((directory, update, files, service, port, mounts, data, release, checks, *replies.values())):
-            raise CommandError("--sandbox-of takes no DIR, and no options but --domain, --env and --inherit")
+    if sandbox_of is None:
+        _add_or_update(name, directory, answers_for, inherited, update=update, verbose=verbose)
+    elif any((directory, update, files, service, port, mounts, data, release, checks, *replies.values())):
+        raise CommandError("--sandbox-of takes no DIR, and no options but --domain, --env and --inherit")
+    else:
         _add_sandbox(name, sandbox_of, inherited, answers_for("."))
-        return
+
+
+def _add_or_update(
+    name: str,
+    directory: str | None,
+    answers_for: Callable[[str], Answers],
+    inherited: tuple[str, ...],
+    *,
+    update: bool,
+    verbose: bool,
+) -> None:
     if inherited:
         raise CommandError("--inherit applies only with --sandbox-of")
     is_short = is_brief(verbose=verbose)
