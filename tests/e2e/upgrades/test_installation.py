@@ -5,7 +5,6 @@ steps at the end of this file.
 """
 
 import json
-import re
 import shutil
 import time
 from collections.abc import Iterator
@@ -31,7 +30,7 @@ from tests.engines.git import commit, git
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
-RELEASE = "0.7.0"
+RELEASE = "0.8.0"
 FILES = Path(__file__).with_name("files")
 STACK_FILE = "stacks/shop/compose.yaml"
 DOCKERFILE = """\
@@ -252,18 +251,10 @@ def upgrade(site: Site) -> None:
 
 
 def update_stack(site: Site) -> None:
-    """The first update moves the corrections to their own file, and names the keys to delete."""
+    """The stored answers of the release's `skep add` suffice, and the update changes nothing that runs."""
     laptop = site.laptop
-    update = laptop.call("skep", "add", "shop", "--update", "--mount=.=code")
-    assert update.returncode == 0
-    assert changed_files(laptop) == {STACK_FILE, "stacks/shop/generated.yaml"}
-    named = re.findall(r"services\.(\w+)\.(\w+)", update.stderr)
-    assert ("web", "volumes") in named
-    with editing(laptop.folder / STACK_FILE) as services:
-        for name, key in named:
-            del services[name][key]
-            if not services[name]:
-                del services[name]
+    laptop.skep("add", "shop", "--update")
+    assert STACK_FILE not in changed_files(laptop)
     laptop.skep("deploy", "shop", "--yes")
     commit(laptop.folder)
 
