@@ -39,13 +39,13 @@ def session_router(
         path,
         operation_id=verb,
         summary=summary,
-        description=f"{description} docs/internals/api.md has the messages.",
+        description=f"{description} docs/reference/api.md has the messages.",
         status_code=101,
         response_class=Response,
         responses=session_response(messages),
     )
     async def require_upgrade(name: str) -> Response:
-        text = f"this path requires a WebSocket: use `skep {command}`, or see docs/internals/api.md"
+        text = f"this path requires a WebSocket: use `skep {command}`, or see docs/reference/api.md"
         return problem_response(426, Problem(text, "UpgradeRequired"), {"Upgrade": "websocket"})
 
     router.add_websocket_route(path, partial(_serve_session, run))

@@ -228,7 +228,7 @@ def test_skep_leaves_a_rescue_with_docker_alone_after_a_renewal(whole: Site) -> 
 def during_a_release(site: Site) -> Iterator[Callable[[], str]]:
     """The block begins when the first new replica is healthy, and gets a function that waits for the rest.
 
-    A new raft leader would not wait for that replica before it stops the next one (docs/internals/deploy.md).
+    A new raft leader would not wait for that replica before it stops the next one (docs/reference/specs.md).
     """
     with ExitStack() as stack:
         db, api, web = watches = [stack.enter_context(site.watch(f"shop_{name}")) for name in ("db", "api", "web")]

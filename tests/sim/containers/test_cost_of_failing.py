@@ -1,4 +1,4 @@
-"""Create calls of a workload that keeps failing (docs/internals/workloads.md; semantics.md W10, W30, W32, W33)."""
+"""Create calls of a workload that keeps failing (docs/reference/specs.md; semantics.md W10, W30, W32, W33)."""
 
 import pytest
 

@@ -1,4 +1,7 @@
-"""The web page's listener on loopback: selects a port, and admits requests that carry a valid key."""
+"""The web page's listener on loopback: selects a port, and admits requests that carry a valid key.
+
+The key is sent in a header, because a cookie would reach every port of the host.
+"""
 
 import asyncio
 import os

@@ -12,7 +12,7 @@ from skep.planner.doctor.public_traffic import ACCEPT_PLAIN, RECIPE, exposed_add
 from skep.planner.installation.stamps import last_stamp, old_folder_refusal
 from skep.planner.installation.survey import InstallationSurvey, addresses, is_manager, is_split, named, platform_of
 
-_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/internals/install.md)"
+_MOVE_STATE = "Remove it. To keep its state, use `skep backup` and `skep restore` (docs/reference/install.md)"
 _GIVE_UP = "To give up a host's store, run `systemctl disable --now skep` there, and rename /opt/skep and /var/lib/skep"
 _TABLES = ("clusters.", "notify.", "repositories.")
 

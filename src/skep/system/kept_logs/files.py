@@ -1,4 +1,4 @@
-"""Docker's log files, and the kept ones. docs/internals/watch.md describes this stored format.
+"""Docker's log files, and the kept ones. docs/reference/logs.md describes this stored format.
 
 An *entry* is one line of a file, in the JSON of Docker's driver `json-file`. It holds up to 16 KiB of a line of output.
 A *link* is a hard link to one of Docker's files. Once Docker has deleted that file, *parts* replace the link: they have
