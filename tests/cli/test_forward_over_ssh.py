@@ -1,6 +1,7 @@
 """`skep forward` through a real sshd and Docker's real client. The test itself is the container's server."""
 
 import asyncio
+import os
 import shutil
 import signal
 import socket
@@ -61,16 +62,19 @@ def replace_program(host: SshHost, name: str, script: str) -> None:
 
 @contextmanager
 def connected(
-    server: Running, before: Callable[[], object] = lambda: None
+    server: Running, before: Callable[[], object] = lambda: None, *flags: str, uid: int = -1
 ) -> Iterator[tuple["subprocess.Popen[str]", socket.socket]]:
-    """The command, and a connection to its port. `before` runs in between."""
-    command = [str(SKEP), "forward", "shop", "db", "0:5432", "--socket", str(server.path)]
+    """The command, and a connection to its port. `before` runs in between, and `uid` owns the connection."""
+    command = [str(SKEP), "forward", "shop", "db", "0:5432", "--socket", str(server.path), *flags]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             line = next_line(process)
             assert line.startswith(f"Forwarding {LOOPBACK}:")
             before()
-            with socket.create_connection((LOOPBACK, int(line.split()[1].partition(":")[2])), DEADLINE_S) as client:
+            with socket.socket() as client:
+                os.fchown(client.fileno(), uid, -1)
+                client.settimeout(DEADLINE_S)
+                client.connect((LOOPBACK, int(line.split()[1].partition(":")[2])))
                 yield process, client
         finally:
             process.kill()
@@ -106,6 +110,21 @@ def test_a_connection_waits_for_the_container_and_may_half_close(
         process.send_signal(signal.SIGINT)
         assert process.communicate(timeout=DEADLINE_S)[0] == ""
         assert process.returncode == 130
+
+
+@pytest.mark.usefixtures("host")
+def test_another_user_is_refused(server: Running) -> None:
+    with connected(server, uid=4711) as (process, client):
+        assert client.recv(1) == b""
+        assert next_line(process) == "skep: refused a connection of user 4711. To allow it, add `--user 4711`\n"
+
+
+@pytest.mark.usefixtures("host")
+@pytest.mark.parametrize("user", ["4711", "any"])
+def test_another_user_can_be_admitted(server: Running, container: socket.socket, user: str) -> None:
+    with connected(server, lambda: None, "--user", user, uid=4711) as (_, client), accept(container, client) as far:
+        far.sendall(b"!")
+        assert client.recv(1) == b"!"
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL])

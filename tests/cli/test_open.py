@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.cli.commands import web
+from skep.system import local_users
 from tests.api.front_double import FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.shell import Shell
@@ -38,7 +39,7 @@ def test_without_a_browser_it_suggests_a_tunnel(shell: Shell, server: WebRunning
 def test_the_link_is_for_the_user_who_logged_in(
     shell: Shell, server: WebRunning, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(web, "LOGIN_UID_FILE", tmp_path / "loginuid")
+    monkeypatch.setattr(local_users, "LOGIN_UID_FILE", tmp_path / "loginuid")
     monkeypatch.setenv("SUDO_UID", "1001")
     for login_uid, expected in (("1000", 1000), ("4294967295", 1001)):
         (tmp_path / "loginuid").write_text(login_uid)

@@ -18,9 +18,10 @@ from skep.api.access import VIEWER_ROUTES, Role
 from skep.api.listeners import web_files, web_server
 from skep.api.listeners.unix_sockets import user
 from skep.api.listeners.web_keys import KEY_FILE
-from skep.api.listeners.web_server import WebServer, socket_owner
+from skep.api.listeners.web_server import WebServer
 from skep.model.errors import InvalidError, RefusedError, UnavailableError
 from skep.settings import load
+from skep.system import local_users
 from tests.api.front_double import FrontDouble
 from tests.api.routes.test_exec import finish, on_loopback, start
 from tests.api.test_roles import APP, HTTP_ROUTES
@@ -89,20 +90,13 @@ def test_a_key_does_not_work_for_another_user(web: WebRunning, monkeypatch: pyte
     assert f"`skep open --user {client}`" in response.json()["error"]
 
 
-def test_a_closed_socket_has_no_owner() -> None:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        with socket.create_connection(listener.getsockname()) as client:
-            addresses = client.getsockname(), client.getpeername()
-            assert socket_owner(*addresses) == os.geteuid()
-        assert socket_owner(*addresses) is None
-
-
 def test_an_unknown_user_is_admitted_only_if_the_host_identifies_none(
     front: FrontDouble, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for status in (401, 200):
         with web_running(front, tmp_path) as web:
-            monkeypatch.setattr(web_server, "socket_owner", lambda *_: None)
+            for module in (web_server, local_users):
+                monkeypatch.setattr(module, "socket_owner", lambda *_: None)
             assert web.fetch(SESSION, web.key(uid=4711)).status == status
 
 

@@ -7,7 +7,6 @@ import asyncio
 import os
 import re
 import socket
-import struct
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -29,6 +28,7 @@ from skep.api.revocations import REVOKED_LINK
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.phrases import SIGN_IN, ask_for_link
 from skep.specs.endpoints import loopback_address
+from skep.system.local_users import identifies_clients, socket_owner
 from skep.system.logs import log
 
 FLAG = "--web-listen"
@@ -44,35 +44,6 @@ KEY_SUBPROTOCOL = "skep.key."
 
 _LOOPBACK_HOST = re.compile(r"(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?", re.ASCII | re.IGNORECASE)
 """Any other name indicates DNS rebinding. Any port is allowed, because a tunnel may use a different one."""
-
-
-# --- The user of a local TCP socket: see sock_diag(7)
-
-_NETLINK_SOCK_DIAG = 4
-_SOCK_DIAG_BY_FAMILY = 20
-_NLM_F_REQUEST = 1
-_ESTABLISHED = 1
-_LISTENING = 10
-_REQUEST = struct.Struct("=IHH8x BB6x HH16s16s4xq")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
-_RESPONSE = struct.Struct("=4xH10x xB62xI")  # nlmsg_type, idiag_state, idiag_uid
-
-
-def socket_owner(local: tuple[str, int], remote: tuple[str, int], state: int = _ESTABLISHED) -> int | None:
-    """The user ID of the TCP socket with these addresses, or None if it is unknown.
-
-    The state must match, because the kernel reports a closed socket as root's.
-    """
-    family = socket.AF_INET6 if ":" in local[0] else socket.AF_INET
-    header = (_REQUEST.size, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, family, socket.IPPROTO_TCP)
-    ports = (socket.htons(local[1]), socket.htons(remote[1]))
-    try:
-        hosts = (socket.inet_pton(family, local[0]), socket.inet_pton(family, remote[0]))
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_SOCK_DIAG) as kernel:
-            kernel.send(_REQUEST.pack(*header, *ports, *hosts, -1))
-            kind, found_state, uid = _RESPONSE.unpack_from(kernel.recv(4096))
-    except (OSError, struct.error):
-        return None
-    return int(uid) if (kind, found_state) == (_SOCK_DIAG_BY_FAMILY, state) else None
 
 
 # --- Connections
@@ -181,7 +152,7 @@ class WebServer:
             log.warning("the web page's port has changed; run `skep open` for a new link", old_port=self._keys.port)
             with suppress(UnavailableError):  # the next request for a link reports it
                 self._keys.rotate(port)
-        self._can_identify_users = socket_owner((self._host, port), (self._host, 0), _LISTENING) is not None
+        self._can_identify_users = identifies_clients((self._host, port))
         if not self._can_identify_users:
             log.info("this host does not identify TCP clients, so links to the web page work for every local user")
         self.port = port

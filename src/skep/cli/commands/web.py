@@ -11,18 +11,16 @@ from contextlib import suppress
 from pathlib import Path
 
 from skep.cli.connection.client import TIMEOUT_S, Client
+from skep.cli.inputs.user_flag import uid_of
 from skep.cli.responses import Link
 from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import emit, flush
 from skep.system.folders import home_or_root
+from skep.system.local_users import login_uid
 
 REDIRECT_FILE = "web-open.html"
 REDIRECT_KEPT_S = 120
 """How long the file for a snap's browser stays. The first start of a snap can take a minute."""
-LOGIN_UID_FILE = "/proc/self/loginuid"
-
-_NO_UID = 2**32 - 1
-"""The login UID of a process outside a login session."""
 
 _REMOVE_LATER = '(sleep "$1"; rm -rf "$2") &'
 
@@ -60,7 +58,7 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
             f"Open this link in a browser, after you have started this tunnel:\n{_tunnel(link['url'], login)}"
         )
     elif not _open_browser(link["url"], Path(client.path).absolute().parent):
-        tunnel = _tunnel(link["url"], [_login_here(_login_uid() if uid is None else uid)])
+        tunnel = _tunnel(link["url"], [_login_here(login_uid() if uid is None else uid)])
         sys.stderr.write(f"Open this link in a browser. On another computer, first run:\n{tunnel}")
 
 
@@ -86,30 +84,10 @@ def _on_socket(client: Client) -> Client:
 def _link_uid(user: str | None, remote_uid: int | None, *, viewer: bool) -> int | None:
     """The user on the server's host who may use the link. None allows any user."""
     if user:
-        return _uid_of(user)
+        return uid_of(user)
     if viewer:
         return None
-    return _login_uid() if remote_uid is None else remote_uid
-
-
-def _uid_of(user: str) -> int | None:
-    if user == "any":
-        return None
-    if user.isascii() and user.isdigit():
-        return int(user)
-    try:
-        return pwd.getpwnam(user).pw_uid
-    except KeyError:
-        raise CommandError(f"this host has no user {user!r}: pass a user name, a user ID or `any` to --user") from None
-
-
-def _login_uid() -> int:
-    """The user who logged in, before any sudo or su. The browser or SSH tunnel runs as this user."""
-    with suppress(OSError, ValueError):
-        if (uid := int(Path(LOGIN_UID_FILE).read_bytes())) != _NO_UID:
-            return uid
-    sudo_uid = os.environ.get("SUDO_UID", "")
-    return int(sudo_uid) if sudo_uid.isdecimal() else os.getuid()
+    return login_uid() if remote_uid is None else remote_uid
 
 
 def _open_through_tunnel(url: str, login: list[str]) -> None:

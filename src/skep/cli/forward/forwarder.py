@@ -6,15 +6,16 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 
 from skep.cli.forward.container_port import ContainerPorts, PortClosedError, place_of
 from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import flush, plain, say
 from skep.model.errors import SkepError
 from skep.model.swarm.forward import ForwardTarget
+from skep.system.local_users import identifies_clients, socket_owner
 from skep.system.ssh.streams import serve_connections
 
 WAIT_S = 60.0
@@ -29,11 +30,17 @@ _NO_IPV6 = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
 
 class Forwarder:
-    """Serves the listeners. Open connections do not depend on the server, so they outlast a change of leader."""
+    """Serves the listeners. Open connections do not depend on the server, so they outlast a change of leader.
 
-    def __init__(self, ports: ContainerPorts, listeners: Sequence[socket.socket]) -> None:
+    `users` has the IDs of those who may connect. None admits everybody, as does a system that cannot name them.
+    """
+
+    def __init__(
+        self, ports: ContainerPorts, listeners: Sequence[socket.socket], users: Collection[int] | None
+    ) -> None:
         self._ports = ports
         self._listeners = listeners
+        self._users = users if identifies_clients(listeners[0].getsockname()) else None
         self._target: ForwardTarget | None = None
         self._last_state = ""
 
@@ -43,6 +50,8 @@ class Forwarder:
         self._target = first
         port = self._listeners[0].getsockname()[1]
         say(plain(f"Forwarding {LOOPBACK}:{port} to {place_of(first)}. Press Ctrl-C to stop."))
+        if self._users is None:
+            say("All users of this computer can connect.")
         flush()
         async with asyncio.TaskGroup() as tasks:
             for listener in self._listeners:
@@ -59,8 +68,15 @@ class Forwarder:
             self._tell(f"new connections wait: {news}")
 
     async def _serve(self, client: socket.socket) -> None:
-        with suppress(OSError):  # the client may have left
+        try:
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            uid = socket_owner(client.getpeername(), client.getsockname())
+        except OSError:  # the client has left
+            return
+        if self._users is not None and uid not in self._users:
+            who, flag = ("an unknown user", "any") if uid is None else (f"user {uid}", uid)
+            self._tell(f"refused a connection of {who}. To allow it, add `--user {flag}`")
+            return
         deadline_s = time.monotonic() + WAIT_S
         while time.monotonic() < deadline_s:
             try:

@@ -904,6 +904,7 @@ COMMANDS = (
             argument("name", metavar="STACK", completes="stack"),
             argument("service", metavar="SERVICE", completes="service"),
             argument("ports", metavar="[[LOCAL:]PORT]", convert=port_pair, required=False),
+            option("user", "--user", metavar="USER", help="Another local user who may connect, or `any`."),
         ],
     ),
     *_run_commands(),
