@@ -281,3 +281,22 @@ def test_without_a_set_the_files_stop_the_rebuild_and_the_dump_comes_back(admin:
     admin.rebuild(UPLOADS)
     assert admin.rows() == {DATA: ROWS, UPLOADS: ()}
     admin.started_empty.remove(UPLOADS)
+
+
+@pytest.mark.guard
+def test_a_rebuild_takes_a_shrunk_dump_only_by_its_time(tmp_path_factory) -> None:
+    with new_site(tmp_path_factory.mktemp("lost")) as admin:
+        site = Site(admin)
+        [host] = (host for host in admin.engines if writers(host, DATA))
+        for size_bytes in (20 * 10**6, 3000):
+            content = replace(admin.restic.content(host, DATA), size_bytes=size_bytes)
+            admin.in_world(admin.restic.put, host, DATA, content)
+            site.back_up()
+        repository = site.repository()
+
+    for choice, rows in (("For the earlier one", ROWS[:1]), ("For the newest data all the same", ROWS[:2])):
+        with wiped_site(tmp_path_factory.mktemp("new"), repository, 1) as admin:
+            with pytest.raises(CommandError, match="may have lost data before its dump") as refusal:
+                admin.rebuild()
+            admin.rebuild(at_s=offered_time(refusal.value, choice))
+            assert admin.rows()[DATA] == rows

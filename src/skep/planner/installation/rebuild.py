@@ -123,6 +123,7 @@ def choose_fills(findings: RebuildFacts) -> list[Fill]:
     nodes, faults = _places(findings, found)
     faults += _future_faults(findings, found.values())
     faults += _lost_dump_faults(findings, found)
+    faults += _shrinkage_faults(findings, found)
     if lacking := {cover.volume for cover in findings.missing}.difference(found):
         faults += [_no_backup(findings, cover) for cover in findings.missing if cover.volume in lacking]
         faults.append(without_data(lacking))
@@ -159,6 +160,16 @@ def _lost_dump_faults(findings: RebuildFacts, found: Mapping[str, Fill]) -> Iter
         elif earlier and _has_dump(earlier, volume) and time_of(fill, volume) < time_of(earlier, volume):
             advice = newest.older_advice([fill.backup.ref], is_rebuild=True)
             yield f"the dump of {volume} that an earlier run chose, of {time_text(earlier.time_s)}, is gone. {advice}"
+
+
+def _shrinkage_faults(findings: RebuildFacts, found: Mapping[str, Fill]) -> Iterator[str]:
+    """Refuse each shrunk dump that no user has chosen. Someone may have emptied the database before the loss."""
+    begun = {fill.id for fill in findings.begun}
+    for volume, fill in found.items():
+        if fill.backup and not findings.at_s and fill.id not in begun:
+            listing = findings.listings[fill.repository]
+            for warning in newest.shrinkage_warnings(listing, fill.backup, [volume], is_rebuild=True):
+                yield f"{warning}. For the newest data all the same, add --at {time_text(findings.now_s)}"
 
 
 def _has_dump(fill: Fill, volume: str) -> bool:
