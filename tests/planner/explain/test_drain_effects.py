@@ -88,6 +88,7 @@ def driven(name: str, **options: str) -> dict[str, object]:
         ({"Source": "shared"}, ""),
         ({"Source": "data", "ReadOnly": True}, ""),
         ({"Type": "tmpfs"}, ""),
+        ({"Source": "/var/run/docker.sock", "Type": "bind"}, ""),
     ],
 )
 def test_data_that_stays_behind_is_named_first(mount: dict[str, object], left: str) -> None:
@@ -96,6 +97,12 @@ def test_data_that_stays_behind_is_named_first(mount: dict[str, object], left: s
     assert found.detail.startswith(
         f"it would start empty elsewhere, and its data stays on the node ({left})" if left else "each"
     )
+
+
+@pytest.mark.parametrize(("nodes", "needs_force"), [("aa", True), ("ab", False)])
+def test_leaving_the_only_copy_of_a_host_folder_needs_force(nodes: str, needs_force: bool) -> None:
+    [found] = drain_effects(A, [A, B], [mounting(2, Source="/srv", Type="bind")], tasks(nodes))
+    assert (found.effect, found.needs_force) == ("move", needs_force)
 
 
 def test_a_refusal_begins_with_lost_data_and_goes_on_with_waiting_services() -> None:

@@ -188,15 +188,15 @@ class DrainQueue:
         remote = {pin.volume for pin in pins if pin.exempt == "remote"}
         specs = await self._pins.workloads(cluster)
         scheduled = {spec.name for spec in specs if spec.schedule and spec.mounts}
-
+        disposable = {mount.source for spec in specs for mount in spec.mounts if mount.disposable}
         finds = await self.finds.running(cluster)
 
-        def is_shared(volume: str) -> bool:
-            return cluster in self._pins.shared or volume in remote
+        def may_stay(volume: str) -> bool:
+            return cluster in self._pins.shared or volume in remote or volume in disposable
 
         def predict(node: Node, data: SwarmData) -> Sequence[DrainEffectView]:
             own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))
-            effects = drain_effects(node, data.nodes, data.services, data.tasks, is_shared, scheduled)
+            effects = drain_effects(node, data.nodes, data.services, data.tasks, may_stay, scheduled)
             live = {container.id for container in live_containers(data, specs)}
             found = (report or MountReport([find for find in finds if find.container in live])).of(node_id=node.id)
             return [replace(with_files(e, found, accepted), pinned=not own.isdisjoint(e.volumes)) for e in effects]

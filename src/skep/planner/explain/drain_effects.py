@@ -12,6 +12,7 @@ from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_glob
 from skep.model.json import list_at, number_at, object_at, value_at
 from skep.model.runs.runs import RUN_LABEL
 from skep.model.sandboxes import SANDBOX_LABEL
+from skep.model.spec import Mount
 from skep.model.swarm.nodes import DrainMove
 from skep.model.swarm.service_drain import (
     excluded_nodes,
@@ -24,7 +25,7 @@ from skep.model.swarm.service_drain import (
 from skep.model.swarm.service_update import disturbs_others
 from skep.model.views.views import DrainEffectView
 from skep.model.volume_backups.transfers import Reservation, wait_command
-from skep.model.volumes.volumes import is_on_disk, local_volumes, mount_of, pins_of, volumes_on
+from skep.model.volumes.volumes import NO_DATA, is_on_disk, local_volumes, mount_of, pins_of, volumes_on
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import is_open
 
@@ -34,13 +35,13 @@ def drain_effects(
     nodes: Sequence[Node],
     services: Sequence[Service],
     tasks: Sequence[Task],
-    is_shared: Callable[[str], bool] = lambda volume: False,
+    may_stay: Callable[[str], bool] = lambda volume: False,
     scheduled: Collection[str] = (),
 ) -> tuple[DrainEffectView, ...]:
     """Return the effects, those on data first, and otherwise by service. Nothing runs on a node that is down.
 
-    `is_shared` says whether other nodes have the data of a named volume too. `scheduled` names the services that
-    have a schedule. The outage of a sandbox needs no force.
+    `may_stay` says whether a named volume is disposable, or other nodes have its data too. `scheduled` names the
+    services that have a schedule. The outage of a sandbox needs no force.
     """
     up = {n.id for n in nodes if n.state != "down"}
     running: defaultdict[str, list[Task]] = defaultdict(list)
@@ -56,7 +57,7 @@ def drain_effects(
         task.service_id for task in tasks if task.desired_state in WANTED_STATES and node.id in up and is_open(node)
     }
     told = (
-        _of_runs(effect, node, s, s.name in scheduled) or _with_data(effect, node, s, is_shared, s.id in starting)
+        _of_runs(effect, node, s, s.name in scheduled) or _with_data(effect, node, s, may_stay, s.id in starting)
         for effect, s in zip(effects, ordered, strict=True)
     )
     sandboxed = {service.name for service in services if SANDBOX_LABEL in service.labels}
@@ -82,7 +83,7 @@ def _of_runs(effect: DrainEffectView, node: Node, service: Service, is_scheduled
 
 
 def _with_data(
-    effect: DrainEffectView, node: Node, service: Service, is_shared: Callable[[str], bool], is_starting: bool
+    effect: DrainEffectView, node: Node, service: Service, may_stay: Callable[[str], bool], is_starting: bool
 ) -> DrainEffectView:
     """Put the consequence for the service's data before all others. A pinned one cannot start elsewhere either."""
     pinned = tuple(volume for volume in pins_of(service.spec) if volume in volumes_on(node))
@@ -92,7 +93,7 @@ def _with_data(
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
         return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
     on_disk = (mount for mount in map(mount_of, written_mounts(service)) if is_on_disk(mount.driver, mount.options))
-    own = (mount for mount in on_disk if mount.type == "bind" or not (mount.source and is_shared(mount.source)))
+    own = (mount for mount in on_disk if _is_needed(mount, may_stay))
     volumes = tuple(mount.source or f"the anonymous volume at {mount.target}" for mount in own)
     if not volumes:
         return effect
@@ -101,7 +102,15 @@ def _with_data(
             effect, detail=f"{effect.detail}, and its data stays on the node ({', '.join(volumes)})", volumes=volumes
         )
     empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
-    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes)
+    # A service with replicas on other nodes already works with a copy on each.
+    needs_force = effect.needs_force or effect.replicas == effect.running
+    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes, needs_force=needs_force)
+
+
+def _is_needed(mount: Mount, may_stay: Callable[[str], bool]) -> bool:
+    if mount.type == "bind":
+        return not NO_DATA.fullmatch(mount.source)
+    return not (mount.source and may_stay(mount.source))
 
 
 def move_effects(move: DrainMove, services: Sequence[Service], tasks: Sequence[Task]) -> list[DrainEffectView]:
