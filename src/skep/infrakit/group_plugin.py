@@ -27,6 +27,7 @@ from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescrip
 from skep.model.phrases import NOT_WATCHED, PLUGIN_NOT_FOUND
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
+from skep.model.stacks.risks import Road
 from skep.model.state import EVERYTHING, Life, Phase
 from skep.model.views.views import Caller
 from skep.planner.data_blocks import explain_block
@@ -426,7 +427,7 @@ class CommittedGroups:
 
     async def destroy(self, group: str, who: str = "") -> None:
         document = await self._required(group)
-        [change, *_] = await self._commands.delete(document.key, Caller(who or ASKER), again=True)
+        [change, *_] = await self._commands.delete(document.key, Caller(who or ASKER), again=True, road=Road.SUBMIT)
         waiting = _DestroyWatch(group, change.generation, self._clock.monotonic_s())
         while await self._is_being_destroyed(document):
             waiting.look(await self._observations.key_state(document.key), self._clock.monotonic_s())

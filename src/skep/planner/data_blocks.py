@@ -4,10 +4,11 @@ A pin keeps a service on the node that has its volume. After a volume has moved,
 a fallback.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from skep.model.formats.durations import duration_text
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import Desired, Life, Member, Observed
 from skep.model.volumes.copy_marks import TRIAL_S
 
@@ -38,6 +39,18 @@ def without_advice(observed: Observed) -> Observed:
     return replace(
         observed, members=tuple(replace(member, advice=()) if member.advice else member for member in observed.members)
     )
+
+
+def deletion_risks(desired: Desired, members: Sequence[Member]) -> Iterator[Risk]:
+    """The loss of the pinned volumes on the machines of a deleted group. A user's own hosts keep their disks."""
+    holders = [member for member in members if member.volumes and member.life is not Life.GONE]
+    if holders and not desired.hosts:
+        yield Risk(
+            RiskKind.MACHINE_DESTROYED,
+            f"pinned data is destroyed: {describe_held_volumes(holders)}",
+            names=tuple(sorted({volume for member in holders for volume in member.volumes})),
+            remedy="To keep it, first run `skep volume move` or `skep volume backup`",
+        )
 
 
 def describe_held_volumes(members: Iterable[Member], noun: str = "machine") -> str:

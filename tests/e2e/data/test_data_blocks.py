@@ -52,4 +52,6 @@ def test_the_machine_with_the_data_outlives_a_rollout_a_scale_in_and_a_drain(mak
     skep.run("activate", home.name)
     skep.run("wait", "workload/db")
     assert skep.run("exec", "db", "--", "cat", "/data/row") == "committed\n"
-    assert "pinned data is destroyed" in skep.run("group", "destroy", "workers", "--wait")
+    assert "pinned data is destroyed" in skep.call("group", "destroy", "workers").stderr
+    assert skep.run("exec", "db", "--", "cat", "/data/row") == "committed\n"
+    skep.run("group", "destroy", "workers", "--accept-loss", "rows", "--wait")

@@ -218,13 +218,29 @@ async def test_data_that_is_only_seen_is_kept_unless_it_is_exempt(shop):
 
 
 @with_database
-async def test_deleting_the_group_works_and_its_plan_lists_the_volumes(shop):
+async def test_deleting_the_group_needs_the_names_of_its_volumes(shop):
     home = await deployed(shop)
+    with pytest.raises(RefusedError, match=f"machine {home.id} holds volume {VOLUME}.*`--accept-loss {VOLUME}`"):
+        await shop.core.commands.delete(WORKERS, Caller("ann"))
     [plan] = await shop.core.dry_runs.of_command(WORKERS, DryRun("delete"))
-    [change] = await shop.core.commands.delete(WORKERS, Caller("ann"))
-    assert plan.notes == change.notes == (f"pinned data is destroyed: machine {home.id} holds volume {VOLUME}",)
+    assert [remark.losses for remark in plan.remarks] == [(VOLUME,)]
+    assert len(machines(shop)) == 2
+
+    [plan] = await shop.core.dry_runs.of_command(WORKERS, DryRun("delete", accepted_losses=(VOLUME,)))
+    [change] = await shop.core.commands.delete(WORKERS, Caller("ann", accepted_losses=(VOLUME,)))
+    assert plan.remarks == change.remarks
+    assert [remark.text for remark in plan.remarks] == [
+        f"pinned data is destroyed: machine {home.id} holds volume {VOLUME}"
+    ]
     assert [(one.effect, one.count) for one in plan.effects] == [("remove", 2)]
     await shop.sim.until(lambda _: not machines(shop), 200)
+
+
+@with_database
+async def test_infrakits_destroy_has_no_way_to_consent_and_so_needs_none(shop):
+    await deployed(shop)
+    await CommittedGroups(shop.core, shop.sim.plugins, shop.sim.clock).destroy("workers")
+    assert not machines(shop)
 
 
 @with_database

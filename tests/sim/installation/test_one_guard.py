@@ -87,7 +87,7 @@ ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD}
 OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
 """`tests/sim/data/test_fills.py` has these."""
 
-OF_REMOVALS = {RiskKind.RESCUE_DELETED}
+OF_REMOVALS = {RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED}
 """No deploy has these. `tests/sim/sandboxes/test_rescues.py` has them."""
 
 OF_SANDBOXES = {RiskKind.SANDBOX_OPENED}

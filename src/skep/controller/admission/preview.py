@@ -106,15 +106,13 @@ class EffectPredictor:
             return member_effects(desired, seen.observed, await self._ledger(spec.key, seen))
         return await self.of(replace(document, stopped=None), replace(spec, count=0, mode="replicated"))
 
-    def lost_data(self, key: Key, *, leave: bool) -> tuple[str, ...]:
-        """A note on the pinned volumes that the deletion of a group destroys, or takes out of their Swarm."""
+    def left_data(self, key: Key, *, leave: bool) -> tuple[str, ...]:
+        """A note on the pinned volumes that the deletion of a group of hosts takes out of their Swarm."""
         seen = self._observations.seen(key)
-        holders = [member for member in seen.observed.members if member.volumes] if seen else []
-        if seen is None or not holders or (seen.desired.hosts and not leave):
-            return ()
-        if seen.desired.hosts:
+        hosts = seen.observed.members if seen and seen.desired.hosts and leave else ()
+        if holders := [host for host in hosts if host.volumes]:
             return (f"pinned data leaves the Swarm, and stays on its disk: {describe_held_volumes(holders, 'host')}",)
-        return (f"pinned data is destroyed: {describe_held_volumes(holders)}",)
+        return ()
 
     async def held_data(self, before: SpecDocument | None, after: Spec, request: Sequence[Spec]) -> tuple[str, ...]:
         """A note on the machines that the spec `after` would replace or remove, if they held no pinned data."""

@@ -23,10 +23,11 @@ from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import ConflictError, Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.remarks import Remark, as_notes
 from skep.model.spec import GroupSpec, Key, Kind, Spec
+from skep.model.stacks.risks import Road
 from skep.model.state import Record, Role
 from skep.model.views.views import PLAIN, ApplyOptions, Caller, ChangeView
 from skep.planner.stacks.objects import makers_first
-from skep.planner.stacks.risks import refuse_blocks
+from skep.planner.stacks.risks import Acceptance, refuse_blocks
 from skep.specs.parse import SourceFile, require_one
 from skep.store.documents import SpecDocument, spec_of
 
@@ -130,7 +131,14 @@ class Commands:
     # --- Delete and free
 
     async def delete(
-        self, key: Key, by: Caller, *, cascade: bool = False, dissolve: bool = False, again: bool = False
+        self,
+        key: Key,
+        by: Caller,
+        *,
+        cascade: bool = False,
+        dissolve: bool = False,
+        again: bool = False,
+        road: Road = Road.BY_HAND,
     ) -> tuple[ChangeView, ...]:
         """Delete one object, and with `cascade` its dependants. `again` retries a failing deletion at once (F5).
 
@@ -138,7 +146,7 @@ class Commands:
         """
         await self._catalog.require(key)
         await self._writer.require_generation(key, by.if_generation)
-        return await self._delete({key}, by, cascade=cascade, dissolve=dissolve, again=again)
+        return await self._delete({key}, by, cascade=cascade, dissolve=dissolve, again=again, road=road)
 
     async def delete_files(
         self, files: Sequence[SourceFile], by: Caller, *, cascade: bool = False, dissolve: bool = False
@@ -148,13 +156,14 @@ class Commands:
         for key in wanted:
             await self._writer.require_generation(key, by.if_generation)
         existing = {key for key in wanted if await self._catalog.get(key)}
-        return await self._delete(existing, by, cascade=cascade, dissolve=dissolve, again=False)
+        return await self._delete(existing, by, cascade=cascade, dissolve=dissolve, again=False, road=Road.BY_HAND)
 
     async def _delete(
-        self, keys: set[Key], by: Caller, *, cascade: bool, dissolve: bool, again: bool
+        self, keys: set[Key], by: Caller, *, cascade: bool, dissolve: bool, again: bool, road: Road
     ) -> tuple[ChangeView, ...]:
         doomed = await to_delete(keys, self._checks, self._topology, cascade=cascade, dissolve=dissolve)
-        judgements = await judge_removals(doomed, self._unsaved, self._catalog, self._observations, by.accepted_losses)
+        acceptance = Acceptance(road, by.accepted_losses)
+        judgements = await judge_removals(doomed, self._unsaved, self._catalog, self._observations, acceptance)
         for key, judgement in judgements.items():
             refuse_blocks(f"remove {key}", judgement.remarks)
         for judgement in judgements.values():
@@ -168,14 +177,14 @@ class Commands:
         before = await self._catalog.require(key)
         predictor = self._writer.predictor
         after = await self._catalog.mark_removed(key, self._writer.author(by), again=again, leave=leave)
-        lost = predictor.lost_data(key, leave=after.leave)
+        left = predictor.left_data(key, leave=after.leave)
         effects = await predictor.of_removal(before, leave=after.leave)
         if before.generation != after.generation:
             self._writer.announce("removed", after)
         ends = after.leave and self._topology.role(spec_of(after.spec)) is Role.MANAGER
         notes = ("the Swarm ends, with all its services, secrets and configs",) if ends else ()
         return ChangeView(
-            str(key), "removed", after.generation, effects=effects, remarks=(*as_notes(lost), *as_notes(notes))
+            str(key), "removed", after.generation, effects=effects, remarks=(*as_notes(left), *as_notes(notes))
         )
 
     async def free(self, key: Key, by: Caller) -> ChangeView:

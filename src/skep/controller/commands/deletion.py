@@ -1,6 +1,6 @@
 """Finds the objects that a deletion takes with it, or that keep it from happening."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from skep.controller.admission.checks import Checks
 from skep.controller.clusters.topology import Place, Topology
@@ -11,8 +11,8 @@ from skep.controller.state.stack_history import stack_of
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.stacks.risks import Road
 from skep.model.state import Role
+from skep.planner.data_blocks import deletion_risks
 from skep.planner.sandboxes.guards import removal_risks
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import SourceFile, parse, require_one
@@ -76,19 +76,24 @@ async def judge_removals(
     guard: UnsavedGuard,
     catalog: SpecCatalog,
     observations: Observations,
-    accepted: Collection[str],
+    acceptance: Acceptance,
 ) -> dict[Key, Judgement]:
-    """Judge the data that would go with these stacks and workloads, unless they are already going.
+    """Judge the data that would go with these objects, unless they are already going.
 
-    That is the data outside volumes, and the volumes of a rescue.
+    That is the data outside volumes, the volumes of a rescue, and the pinned volumes of a group's machines.
     """
     judgements = {}
-    for key in (key for key in keys if key.kind is not Kind.GROUP):
-        cluster = (await observations.record(key)).made_in
+    for key in keys:
         document = await catalog.require(key)
-        if cluster and not document.removed:
+        if document.removed:
+            continue
+        if key.kind is Kind.GROUP:
+            await observations.refresh(key)
+            if seen := observations.seen(key):
+                judgements[key] = judge_risks(key.name, deletion_risks(seen.desired, seen.observed.members), acceptance)
+        elif cluster := (await observations.record(key)).made_in:
             workloads = [owned.key for owned in await observations.owned_by(key)] if key.kind is Kind.STACK else [key]
             verdict = await guard.of_removal(cluster, [workload.name for workload in workloads])
             risks = [*verdict.risks, *(removal_risks(stack_of(document.spec)) if sandbox_of(document) else ())]
-            judgements[key] = judge_risks(key.name, risks, Acceptance(Road.BY_HAND, accepted), verdict.settlement)
+            judgements[key] = judge_risks(key.name, risks, acceptance, verdict.settlement)
     return judgements

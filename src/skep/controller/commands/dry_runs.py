@@ -18,8 +18,10 @@ from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
 from skep.model.remarks import as_notes
 from skep.model.spec import Key
+from skep.model.stacks.risks import Road
 from skep.model.views.views import PLAIN, ApplyOptions, DryRun, PlanView
 from skep.planner.explain.messages import TRIED_AGAIN, explain_field
+from skep.planner.stacks.risks import Acceptance
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument, spec_of
 
@@ -111,7 +113,8 @@ class DryRuns:
         topology = self._intake.hosts.topology
         doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
         guard = checks.risks.unsaved
-        judgements = await judge_removals(doomed, guard, self._catalog, self._observations, request.accepted_losses)
+        acceptance = Acceptance(Road.BY_HAND, request.accepted_losses)
+        judgements = await judge_removals(doomed, guard, self._catalog, self._observations, acceptance)
         remarks = {key: judgement.remarks for key, judgement in judgements.items()}
         return tuple([with_notes(await self._deletion(one, leave), remarks) for one, leave in doomed.items()])
 

@@ -169,7 +169,7 @@ class MemberKind(KindHandler):
         key = document.key
         leave = leave or document.leave
         effects = await predictor.of_removal(document, leave=leave)
-        return PlanView(str(key), "removed", effects=effects, remarks=as_notes(predictor.lost_data(key, leave=leave)))
+        return PlanView(str(key), "removed", effects=effects, remarks=as_notes(predictor.left_data(key, leave=leave)))
 
     # --- Status
 

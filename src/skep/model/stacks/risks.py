@@ -16,7 +16,7 @@ class Road(StrEnum):
     RECOVERY = "recovery"
     """A rebuild or a rollback. Nothing may stand in the way of these."""
     SUBMIT = "submit"
-    """The state manager's API, which has no way to consent."""
+    """The state manager's API or InfraKit's protocol, which have no way to consent."""
 
 
 class SentBuilds(StrEnum):
@@ -73,6 +73,8 @@ class RiskKind(Enum):
     """A service loses the volume into which its files have just moved."""
     RESCUE_DELETED = auto()
     """A rescue is removed, with its volumes."""
+    MACHINE_DESTROYED = auto()
+    """A group is deleted whose machines have pinned volumes."""
     SANDBOX_OPENED = auto()
     """A sandbox that may have its original's data gets a way out."""
     SECOND_WRITER = auto()
@@ -107,7 +109,8 @@ class Risk:
     @property
     def deletes_data(self) -> bool:
         """Whether the change itself may delete data. The other risks leave it in an old volume, or in a backup."""
-        return self.kind in (RiskKind.FILES_LOST, RiskKind.FILES_UNSEEN, RiskKind.RESCUE_DELETED)
+        removals = (RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED)
+        return self.kind in (RiskKind.FILES_LOST, RiskKind.FILES_UNSEEN, *removals)
 
 
 @dataclass(frozen=True, slots=True)
