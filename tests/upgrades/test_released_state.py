@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shutil
+import tomllib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -106,10 +107,22 @@ async def test_the_server_shows_the_same_and_changes_nothing(release: str, store
         assert (skep.acts, machine_files(skep.state)) == ([], machine_files(skep.recording / "state"))
 
 
+def with_two_repositories(skep: Upgraded) -> Upgraded:
+    """With exactly one, a deploy adds the usual backups, whose jobs no recorded engine can run.
+
+    tests/e2e/upgrades/test_usual_backups.py covers that case.
+    """
+    file = skep.state / "skep.toml"
+    if file.exists() and len(tomllib.loads(settings := file.read_text()).get("repositories", {})) == 1:
+        second = 'url = "/srv/second"\nsecrets = {RESTIC_PASSWORD_FILE = "password"}\ncheck = "never"'
+        file.write_text(f"{settings}\n[repositories.second]\n{second}\n")
+    return skep
+
+
 @pytest.mark.parametrize("release", SERVED_FROM_SQLITE)
 async def test_the_same_files_change_nothing_and_rotate_nothing(release: str) -> None:
     told = told_by(release)
-    async with upgraded(release) as skep, skep.serving():
+    async with upgraded(release) as skep, with_two_repositories(skep).serving():
         shutil.copytree(skep.recording / "files", skep.state / "files")
         await until(lambda: shown(skep), facts(told["views"]), within_s=WITHIN_S)
         for command in told["commands"]:
