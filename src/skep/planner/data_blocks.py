@@ -43,7 +43,7 @@ def without_advice(observed: Observed) -> Observed:
 
 def deletion_risks(desired: Desired, members: Sequence[Member]) -> Iterator[Risk]:
     """The loss of the pinned volumes on the machines of a deleted group. A user's own hosts keep their disks."""
-    holders = [member for member in members if member.volumes and member.life is not Life.GONE]
+    holders = [member for member in members if holds_data(desired, member)]
     if holders and not desired.hosts:
         yield Risk(
             RiskKind.MACHINE_DESTROYED,
