@@ -43,11 +43,12 @@ def follow(advice: str) -> None:
 
 
 @pytest.mark.parametrize("name", [".env.production", "config/db.env", "config/master.key", ".npmrc"])
-async def test_an_ignored_private_file_is_named_as_a_leak(project: Project, name: str) -> None:
+@pytest.mark.parametrize("prefix", ["", "!"])
+async def test_an_ignored_private_file_is_refused(project: Project, name: str, prefix: str) -> None:
     files = {"shop/.gitignore": name, f"shop/{name}": "A=1", "shop/config/public": ""}
-    [warning] = await warnings_with(project, files)
-    assert warning.startswith(f"add the plain file {name} to {project.root}/shop/.dockerignore, or the image gets it")
-    assert await warnings_with(project, {"shop/.dockerignore": name}) == []
+    with pytest.raises(RefusedError, match=f"git ignores {name}, but .*the line `{prefix}{name}`"):
+        await warnings_with(project, files)
+    assert await warnings_with(project, {"shop/.dockerignore": prefix + name}) == []
 
 
 @pytest.mark.parametrize("rule", [".env", "!.env"])
@@ -74,8 +75,8 @@ async def test_a_leak_comes_before_the_advice_to_commit(project: Project) -> Non
 async def test_a_leak_of_an_additional_context_names_its_ignore_file(project: Project) -> None:
     stack = "services:\n  web: {build: {context: ../../../shop, additional_contexts: {ui: ../../../ui}}}\n"
     files = {f"prod/{FILE}": stack, "shop/Dockerfile": "COPY --from=ui . /", ".gitignore": ".env.*", "ui/.env.a": ""}
-    [warning] = await warnings_with(project, {**files, "ui/ui.ts": ""})
-    assert f"file .env.a to {project.root}/ui/.dockerignore" in warning
+    with pytest.raises(RefusedError, match=f"`.env.a` to {project.root}/ui/.dockerignore"):
+        await warnings_with(project, {**files, "ui/ui.ts": ""})
 
 
 async def test_an_ignored_context_is_not_to_be_committed(project: Project) -> None:

@@ -28,14 +28,14 @@ _SAMPLE_NAME = re.compile(r".*\b(?:example|sample|template|dist)\b.*")
 class PrivateFile:
     """A private file that the build copies. `path` begins in the main context, and `rule` in that of `ignore_file`.
 
-    is_wanted: that file has an exception for it. is_local_env: it is a `.env` that git ignores.
+    is_wanted: that file has an exception for it. is_ignored: git ignores it.
     """
 
     path: str
     rule: str
     ignore_file: Path
     is_wanted: bool
-    is_local_env: bool
+    is_ignored: bool
 
 
 def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
@@ -47,9 +47,9 @@ def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
         copied = CopiedFiles(context, build, (name, root))
         for path in sorted(copied.below(".", _OF_OTHERS)):
             if _is_private(root, path):
-                is_local_env = posixpath.basename(path) == ".env" and bool(git_output(root, "check-ignore", "--", path))
+                is_ignored = bool(git_output(root, "check-ignore", "--", path))
                 place = os.path.relpath(root / path, context)
-                yield PrivateFile(place, path, copied.ignore_file, copied.is_wanted(path), is_local_env)
+                yield PrivateFile(place, path, copied.ignore_file, copied.is_wanted(path), is_ignored)
 
 
 def _is_private(root: Path, path: str) -> bool:
@@ -61,18 +61,25 @@ def _is_private(root: Path, path: str) -> bool:
 
 
 def leak_refusals(folder: Path, build: ServiceBuild, amended: Collection[tuple[Path, str]] = ()) -> Iterator[str]:
-    """The reasons not to build: each `.env` that the user keeps from git, and that the image would get unasked.
+    """The reasons not to build: each private file that the user keeps from git, and the image would get unasked.
 
     `amended` are the `.dockerignore` files that are about to get a line, each with that line.
     """
     for private in private_files(folder, build):
         is_settled = (Path(os.path.normpath(private.ignore_file)), private.rule) in amended
-        if private.is_local_env and not (private.is_wanted or is_settled):
+        if private.is_ignored and not (private.is_wanted or is_settled):
             yield (
                 f"git ignores {private.rule}, but the image would get it, and every host can read an image. "
-                f"Add the line `{private.rule}` to {private.ignore_file}. If the application needs the variables, give "
-                f"its service `env_file: .env`. If the image must have the file, add the line `!{private.rule}` instead"
+                f"Add the line `{private.rule}` to {private.ignore_file}. {_other_way(private)}. "
+                f"If the image must have the file, add the line `!{private.rule}` instead"
             )
+
+
+def _other_way(private: PrivateFile) -> str:
+    """The sentence that says how to use a file that the image lacks."""
+    if posixpath.basename(private.rule) == ".env":
+        return "If the application needs the variables, give its service `env_file: .env`"
+    return "If the service or its build needs the file, pass it in `secrets` or `build.secrets`"
 
 
 def leak_warnings(folder: Path, build: ServiceBuild) -> list[str]:

@@ -42,7 +42,7 @@ def copied_dotenvs(sketch: Sketch, stack: Stack) -> Iterator[CopiedDotenv]:
         targets = tuple(path for path in places_in_image(project, build.service, rule) if path.startswith("/"))
         for private in private_files(Path(sketch.directory).parents[1], build):
             ignore_file = Path(os.path.normpath(private.ignore_file))
-            is_leak = private.path == private.rule == rule and private.is_local_env and not private.is_wanted
+            is_leak = private.path == private.rule == rule and private.is_ignored and not private.is_wanted
             if is_leak and ignore_file.is_relative_to(project.files.root) and not ignore_file.is_symlink():
                 yield CopiedDotenv(build.service, ignore_file, rule, targets)
 
