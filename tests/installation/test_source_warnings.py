@@ -79,6 +79,14 @@ async def test_a_leak_of_an_additional_context_names_its_ignore_file(project: Pr
         await warnings_with(project, {**files, "ui/ui.ts": ""})
 
 
+async def test_a_volume_over_built_files_is_refused_until_it_is_declared_as_data(project: Project) -> None:
+    stack = "services:\n  web: {build: ../../../shop, volumes: ['static:/srv/static']}\nvolumes:\n  static:"
+    files = {"shop/Dockerfile": "FROM a\nCOPY . /srv", "shop/static/a.css": ""}
+    with pytest.raises(RefusedError, match="the volume keeps those of the first release"):
+        await warnings_with(project, {**files, f"prod/{FILE}": stack})
+    assert await warnings_with(project, {**files, f"prod/{FILE}": stack + " {x-skep: {disposable: false}}"}) == []
+
+
 async def test_an_ignored_context_is_not_to_be_committed(project: Project) -> None:
     git(project.root, "rm", "-r", "--cached", "shop")
     [warning] = await warnings_with(project, {".gitignore": "shop/"})

@@ -2,7 +2,7 @@
 
 - A volume hides a build's code, since Docker fills it only from the first image. A Compose file for development mounts
   its code, as in `./src:/app/src`, and that path becomes a volume. A named volume such as `static:/srv/static`
-  over `COPY . /srv` does the same.
+  over `COPY . /srv` does the same. If the Dockerfile shows that, the builder refuses a new build.
 - A list with `!override` hides a `./path` of data that the project has gained since `skep add`.
 """
 
@@ -31,19 +31,21 @@ _COMMITS_MAX = 50
 
 
 def with_hidden_code_warnings(stack: Stack, root: Path) -> Stack:
-    """Add the warnings about a stack's mounts. `root` is the installation's folder."""
+    """Add the warnings about mounts, and the `hidden_by` of the builds. `root` is the installation's folder."""
     contexts = {context for build in stack.builds for context in _contexts(build, root)}
     by_place = {
         volume.place: _warning(volume)
         for volume in stack.implied_volumes
         if any(_has_files(path) for context in contexts for path in _places_in(context, volume.written))
     }
+    builds = []
     for build in stack.builds:
-        for mount in _volumes_over_image(stack, build, root):
-            by_place.setdefault(mount.at("source"), _image_warning(mount))
+        mounts = _volumes_over_image(stack, build, root)
+        faults = [by_place.setdefault(mount.at("source"), _image_warning(mount)) for mount in mounts]
+        builds.append(replace(build, hidden_by=tuple(map(stack.encrypted.removed_from, faults))))
     warnings = [stack.encrypted.removed_from(warning) for warning in by_place.values()]
     warnings += (path.warning for path in stack.hidden_paths if _is_new_data(path, root))
-    return replace(stack, warnings=(*stack.warnings, *dict.fromkeys(warnings)))
+    return replace(stack, warnings=(*stack.warnings, *dict.fromkeys(warnings)), builds=tuple(builds))
 
 
 # --- Volumes over code

@@ -1,4 +1,4 @@
-"""Tells whether a build puts the project's files into a folder of its image. The answer is good only for warnings."""
+"""Tells whether a build puts the project's files into a folder of its image. It is a guess that users can overrule."""
 
 import posixpath
 from collections.abc import Iterator

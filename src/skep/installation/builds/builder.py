@@ -171,7 +171,7 @@ class FolderBuilder:
                 self.staying[build.name] = freshness_of(self._folder, build, self._digest)
                 lines.append(_age_line(build, record, self.staying[build.name]))
         if self._due:
-            refusals += (*self._obstacles(states), *self._leaks())
+            refusals += (*self._obstacles(states), *self._source_refusals())
         if refusals:
             raise RefusedError("\n".join(refusals if self._restores else [*refusals, "Nothing was changed."]))
         for due in self._due:
@@ -218,10 +218,11 @@ class FolderBuilder:
                 f"({_described(build.record)}). Newer code may migrate the data"
             )
 
-    def _leaks(self) -> Iterator[str]:
+    def _source_refusals(self) -> Iterator[str]:
         """The refusals of new builds. The repetition of a lost one must not wait for an edit."""
         for due in (due for due in self._due if not (due.kept or self._restores)):
             yield from (f"{due.build.name}: {text}" for text in leak_refusals(self._folder.path, due.build))
+            yield from (f"{due.build.name}: {fault}" for fault in due.build.hidden_by)
 
     def _source_warnings(self, due: _Due) -> Iterator[str]:
         """The warnings about a source that is to be built, the worst first."""

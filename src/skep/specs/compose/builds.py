@@ -53,6 +53,7 @@ class ServiceBuild:
     secrets: the values of the secrets that the keys name.
     record: None if it has never been built.
     unset_arguments: the `args` that have no value and no variable. The keys lack them.
+    hidden_by: a fault for each volume that would hide its files. Only a reader that has the source finds those.
     """
 
     stack: str
@@ -62,6 +63,7 @@ class ServiceBuild:
     place: Place
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     unset_arguments: tuple[str, ...] = ()
+    hidden_by: tuple[Fault, ...] = ()
 
     @property
     def name(self) -> str:
