@@ -154,7 +154,7 @@ def first_install_faults(stacks: Sequence[FolderStack], *, adopt: bool) -> list[
             found = first_install.faults_on_any_swarm(stack.spec)
         else:
             found = first_install.faults_on_new_swarm(stack.as_admitted, specs)
-        faults += map(stack.stack.locate, found)
+        faults += (*map(stack.stack.locate, found), *stack.first_faults)
     return list(dict.fromkeys(faults))
 
 

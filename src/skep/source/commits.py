@@ -36,7 +36,14 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
         if unbuilt := unbuilt_faults(read.stack.builds, f"commit {BUILDS_FILE}, and push. The servers never build"):
             faults[read.spec.name] = unbuilt
     stacks = {
-        read.spec.name: CommitStack(read.file, read.spec, read.mark, _printable(read.stack.warnings), read.stack.locate)
+        read.spec.name: CommitStack(
+            read.file,
+            read.spec,
+            read.mark,
+            _printable(read.stack.warnings),
+            read.stack.locate,
+            _printable(read.first_faults),
+        )
         for read in found
         if read.spec.name not in faults
     }

@@ -107,7 +107,9 @@ class Roads:
         read, errors = read_folder(
             folder_files(self.laptop.folder, self.laptop.secrets), self.laptop.folder.marker.name
         )
-        stacks = {stack.spec.name: CommitStack(stack.file, stack.spec, stack.mark) for stack in read}
+        stacks = {
+            one.spec.name: CommitStack(one.file, one.spec, one.mark, first_faults=one.first_faults) for one in read
+        }
         defaults = self.laptop.folder.marker.defaults
         site.git.commits[commit] = replace(
             site.git.commits[commit], stacks=stacks, unreadable=errors, defaults=defaults

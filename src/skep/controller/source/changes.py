@@ -95,6 +95,8 @@ class StackChanges:
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> CheckedStack:
         """Check one stack's images, and prune its orphaned services only if that loses nothing."""
         survey = await self._survey(stack.spec, request)
+        if stack.first_faults and (survey.before is None or survey.before.removed):
+            raise InvalidError(stack.first_faults)
         if missing := await self.requests.missing_images(survey):
             raise _MissingImagesError([replace(fault, file=stack.file) for fault in missing])
         orphans = survey.orphans() if self.prune else []

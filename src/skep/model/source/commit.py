@@ -52,6 +52,7 @@ class CommitStack:
     file: relative to the installation's folder.
     mark: a keyed hash of the rendered content. It equals that of `skep install` for the same content.
     locate: adds the file and line to a fault that a server has found.
+    first_faults: these refuse the stack only if the server does not have it yet.
     """
 
     file: str
@@ -59,6 +60,7 @@ class CommitStack:
     mark: str
     warnings: tuple[Fault, ...] = ()
     locate: Callable[[Fault], Fault] = field(default=lambda fault: fault, repr=False, compare=False)
+    first_faults: tuple[Fault, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 import errno
 import posixpath
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -10,10 +10,11 @@ from functools import cache
 from skep.model.builds.build_record import Records, decode_records
 from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
-from skep.model.folder import BUILDS_FILE, SECRETS, STACK_FILE_NAMES, STACKS, env_secret_file
+from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACK_FILE_NAMES, STACKS, SUFFIX, env_secret_file
 from skep.model.spec import StackSpec
 from skep.model.stack import OnRollback, ServiceOptions, StackContents
 from skep.model.user_text import decode
+from skep.specs.compose.env_edits import EnvText
 from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
 from skep.specs.compose.sandbox_key import is_sandbox_file
@@ -53,6 +54,7 @@ class FolderStack:
     """A stack that is ready to send. `mark` identifies its rendered content, including its secrets.
 
     completed: the spec with the backups that a new Swarm would imply, if the repositories are known. It is never sent.
+    first_faults: these refuse the stack only if the server does not have it yet, and never in a rebuild.
     """
 
     file: str
@@ -60,6 +62,7 @@ class FolderStack:
     spec: StackSpec
     mark: str
     completed: StackSpec | None = None
+    first_faults: tuple[Fault, ...] = ()
 
     @property
     def as_admitted(self) -> StackSpec:
@@ -180,7 +183,40 @@ def _read_stack(folder: str, entries: Collection[str], files: FolderFiles, clust
     ignored = (Fault(f"is not merged into {file}", file=f"{STACKS}/{folder}/{entry}") for entry in overrides)
     stack = replace(stack, warnings=(*stack.warnings, *ignored))
     spec = StackSpec(name, stack.contents, cluster, resolve_image="changed")
-    return FolderStack(file, stack, spec, _mark(name, stack.contents, files))
+    first_faults = tuple(_left_variable_faults(stack, file, files))
+    return FolderStack(file, stack, spec, _mark(name, stack.contents, files), first_faults=first_faults)
+
+
+def _left_variable_faults(stack: Stack, file: str, files: FolderFiles) -> Iterator[Fault]:
+    """Find the secrets of no stack that have variables which this stack lacks. It may have been renamed."""
+    unset = {name for name, value in stack.encrypted.used if value is None}
+    if not unset or stack.contents.sandbox:
+        return
+    for owner in _lost_owners(files):
+        secret = f"{SECRETS}/{owner}{ENV_SECRET}{SUFFIX}"
+        if lacking := sorted(unset.intersection(_variables_in(files, secret))):
+            yield Fault(
+                f"the new stack would start without {', '.join(lacking)} from {secret}, which belongs to no stack. "
+                f"If you have renamed {owner}, rename that file to {SECRETS}/{stack.name}{ENV_SECRET}{SUFFIX}. "
+                f"Otherwise run `skep secret rm {owner}{ENV_SECRET}`",
+                file=file,
+            )
+
+
+def _lost_owners(files: FolderFiles) -> list[str]:
+    """The names that have an encrypted `.env`, but no stack."""
+    secrets = _entries(files, SECRETS) if SECRETS in _entries(files, ".") else []
+    owners = (name.removesuffix(ENV_SECRET + SUFFIX) for name in secrets if name.endswith(ENV_SECRET + SUFFIX))
+    stacks = _stack_names(files)
+    return [name for name in owners if not (name in stacks and _entries(files, f"{STACKS}/{name}", may_be_file=True))]
+
+
+def _variables_in(files: FolderFiles, secret: str) -> list[str]:
+    """The names in an encrypted `.env`. A damaged one has none, since it must not hold up other stacks."""
+    try:
+        return EnvText(decode(files.secret(secret) or b"", "replace"), secret).names()
+    except (OSError, InvalidError):
+        return []
 
 
 def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:

@@ -25,6 +25,7 @@ class Comparison:
         self._builds_again = options.builds_again
         self._flags = " --no-build" if options.no_build else ""
         self._needs_install = options.has_source or options.is_rebuild
+        self._is_rebuild = options.is_rebuild
         self._lookup_notes: list[str] = []
         self._stacks = {stack.spec.name: stack for stack in server.folder if stack.spec.name not in options.skipped}
         self._found = server.objects()
@@ -71,6 +72,11 @@ class Comparison:
         if pulls:
             self._lookup_notes += (plain(f"stack/{name}: {remark}") for remark in plan.remarks)
         return Verdict.DELIVERED
+
+    def first_refusal(self, name: str) -> str:
+        """The reason not to create this stack. Empty without one, or if the server has the stack."""
+        is_new = not (name in self.generations or self._is_rebuild)
+        return "\n".join(plain(str(fault)) for fault in self._stacks[name].first_faults if is_new)
 
     def required_generations(self, names: Iterable[str]) -> dict[str, int]:
         """The generations that keep a pull from undoing a push that has come in between."""

@@ -63,6 +63,9 @@ def deliver_stacks(
     for wave in waves(found.needs):
         for request in wave:
             require_lock()
+            if reason := "\n".join(filter(None, map(found.first_refusal, request))):
+                refused |= dict.fromkeys(request, reason)
+                continue
             due = [found.due[name] for name in request]
             started |= deploys.start(due, found.required_generations(request))
         for name in sorted(first & started.keys()):

@@ -232,6 +232,8 @@ def _planned(
     is_due = name in found.due
     action = _action(found, name, has_new_source=bool(expected))
     entry = PlannedStack(stack, action, is_ordinary=action in (_ACTIONS[Verdict.CHANGED], _IF_BUILT))
+    if is_due and (refusal := found.first_refusal(name)):
+        return _refused(entry, refusal)
     remarks = _folder_remarks(stack, found.specs, may_be_new=name not in found.generations) if is_due else []
     if server.options.is_short and found.verdicts[name] is Verdict.UNCONFIRMED:
         remarks = _without_notes(remarks)  # the last deploy had the same files
@@ -244,8 +246,7 @@ def _planned(
         is_certain = is_due and is_certain_refusal(error, stack, is_first_step=is_first_step)
         if not (is_certain or isinstance(error, RefusedImageError)):
             return replace(entry, details=[*_obstacles(error), *_lines(remarks)])
-        details = [INDENT + remark_line(Remark(line, Severity.BLOCKED)) for line in str(error).splitlines()]
-        return replace(entry, action=_BLOCKED, is_ordinary=False, details=details, is_blocked=True, refusal=str(error))
+        return _refused(entry, str(error))
     if plan.is_blocked:
         action = _BLOCKED if is_due else "blocked if an image changes"
         if is_due and stack.stack.builds and server.options.builds_again:
@@ -261,6 +262,11 @@ def _planned(
         remarks = [remark for remark in remarks if remark not in left_out_ports]
     untold = (line for line in _lines(remarks) if line not in plan.lines())
     return replace(entry, effects=plan, details=[*_limits(stack, plan, server.options), *untold])
+
+
+def _refused(entry: PlannedStack, reason: str) -> PlannedStack:
+    details = [INDENT + remark_line(Remark(line, Severity.BLOCKED)) for line in reason.splitlines()]
+    return replace(entry, action=_BLOCKED, is_ordinary=False, details=details, is_blocked=True, refusal=reason)
 
 
 def _block_text(stack: FolderStack, plan: DeployEffects) -> str:
