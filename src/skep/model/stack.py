@@ -91,6 +91,7 @@ class ServiceOptions:
     unsaved_paths: the paths in its containers whose data skep need not save, such as the target of a host folder.
     password: the `password_digest` of the login before its domains. It is hidden like a variable.
     public_ports: the containers' ports that would be private without their written `mode: ingress`.
+    open_path: its paths may lack the middlewares that guard the rest of their names.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -132,6 +133,7 @@ class ServiceOptions:
     public_ports: tuple[int, ...] = ()
     samples: tuple[str, ...] = ()
     kept_samples: tuple[str, ...] = ()
+    open_path: bool = False
 
     @property
     def routed_names(self) -> tuple[str, ...]:

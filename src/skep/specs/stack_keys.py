@@ -89,6 +89,7 @@ _FIELDS = {
     "x-skep.request_alerts": ("RequestAlerts",),
     "x-skep.schedule": ("Schedule",),
     "x-skep.scheme": ("Scheme",),
+    "x-skep.open_path": ("OpenPath",),
     "x-skep.sticky": ("Sticky",),
     "x-skep.timeout": ("Timeout",),
     "x-skep.timezone": ("Timezone",),

@@ -102,6 +102,7 @@ class OptionsPart(Properties):
     public_ports: tuple[int, ...] = ()
     samples: tuple[str, ...] = ()
     kept_samples: tuple[str, ...] = ()
+    open_path: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -76,6 +76,7 @@ def shown_settings(options: ServiceOptions) -> dict[str, str]:
         "Domain": ", ".join(options.domains),
         "DomainPort": str(options.port or ""),
         "Middlewares": ", ".join(options.middlewares),
+        "OpenPath": "true" if options.open_path else "",
         "Redirect": ", ".join(options.redirects),
         "RequestAlerts": "" if options.request_alerts else "false",
         "Hold": "" if options.hold else "false",

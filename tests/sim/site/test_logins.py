@@ -14,7 +14,7 @@ PASSWORD = "correct horse battery"
 
 
 def office(**settings: object) -> str:
-    own = {"domain": "shop.test/admin", "port": 80, "middlewares": ["office@file"], **settings}
+    own = {"domain": "shop.test/admin", "port": 80, "middlewares": ["login", "office@file"], **settings}
     return json.dumps({"services": {"admin": {"image": "web:1", "x-skep": own}}})
 
 
@@ -34,6 +34,23 @@ def test_a_path_is_closed_before_its_service_exists_and_until_its_name_is_gone()
         assert (services.find("office_admin"), bool(services.find(CLOSED_NAME))) == (None, True)
         await site.deploy("shop", shop("1", settings={"domain": "blog.test"}))
         await site.when(lambda: not services.find(CLOSED_NAME))
+
+    held(story)
+
+
+def test_a_path_below_a_guard_needs_that_guard_or_the_word_that_it_is_open() -> None:
+    async def story(site: HeldSite) -> None:
+        for middlewares in ([], ["office@file"]):
+            with pytest.raises(InvalidError, match=r"shop\.test/admin would skip the middlewares that guard shop_web"):
+                await site.send("office", office(middlewares=middlewares))
+        await site.send("office", office(middlewares=["login"]))
+        with pytest.raises(InvalidError, match="open_path: true"):
+            await site.deploy("shop", shop("1", settings={"middlewares": ["login", "vpn@file"]}))
+        await site.send("office", office(middlewares=[], open_path=True))
+        await site.deploy("shop", shop("1", settings={"middlewares": ["login", "vpn@file"]}))
+        # A path that is open already, as after an upgrade, holds up no release.
+        await site.send("office", office(middlewares=[]))
+        await site.deploy("shop", shop("2"))
 
     held(story)
 

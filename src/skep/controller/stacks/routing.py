@@ -22,6 +22,7 @@ from skep.planner.held_requests.notes import (
 from skep.planner.stacks import domains
 from skep.planner.stacks.clashes import clash_warnings
 from skep.planner.stacks.closed_routes import closed_notes
+from skep.planner.stacks.open_paths import open_path_faults, open_paths
 from skep.planner.stacks.proxy_needs import unmet_needs
 from skep.planner.stacks.routes import Reachable, reachable, services_of
 
@@ -39,6 +40,20 @@ def domain_faults(survey: StackSurvey) -> Iterator[Fault]:
         yield from domains.taken_domains(routed, after, _held_domains(survey), survey.orphans())
     if survey.rollback is None and survey.cluster.kind not in CONTAINER_CLUSTERS:
         yield from domains.password_faults(services, _specs_after(survey))
+
+
+def new_open_path_faults(survey: StackSurvey, stored: StackSpec | None) -> Iterator[Fault]:
+    """Refuse the paths that newly skip a guard. `stored` is the stack before the request."""
+    if survey.cluster.kind in CONTAINER_CLUSTERS or survey.spec.contents.sandbox:
+        return
+    specs = _specs_after(survey)
+    if any(domains.password_faults(survey.spec.contents.services, specs)):
+        return  # a password is a guard too, and `open_path` does not lift it
+    if after := open_paths(specs):
+        declared = specs_of([*([stored] if stored else ()), *survey.other_stacks])
+        before = open_paths(declared) | open_paths([live.spec for live in survey.services.values()])
+        others = [service for stack in _other_stacks(survey).values() for service in stack.contents.services]
+        yield from open_path_faults(survey.spec.contents.services, others, after, before)
 
 
 def routing_notes(survey: StackSurvey) -> list[Remark]:

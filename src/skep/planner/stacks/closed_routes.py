@@ -52,7 +52,7 @@ class Router:
 
 def closed_routes(specs: Sequence[JsonObject], before: JsonObject | None) -> list[Router]:
     """The closed routes for these services. `before` is the spec of the Swarm service that has the present ones."""
-    routers = _routers(specs)
+    routers = routers_of(specs)
     closed = []
     for router in (router for router in routers if router.guards):
         if ranks := [priority_of(other.settings) for other in routers if router.is_exposed_by(other)]:
@@ -84,7 +84,7 @@ def closed_spec(specs: Sequence[JsonObject], before: JsonObject | None) -> JsonO
 
 def closed_notes(own: Sequence[Reachable], specs: Sequence[JsonObject], before: JsonObject | None) -> Iterator[Remark]:
     """Name the paths of the services `own` that stay closed. `specs` are those of all services after the deploy."""
-    for closed in _abandoned(_routers(specs), before):
+    for closed in _abandoned(routers_of(specs), before):
         for route in closed.routes:
             if any(may_match(router, route.domain) for service in own for router in service.routers.values()):
                 what = f"the requests for {route.domain} that {closed.service} has guarded"
@@ -104,7 +104,7 @@ def _abandoned(routers: Sequence[Router], before: JsonObject | None) -> Iterator
             yield closed
 
 
-def _routers(specs: Iterable[JsonObject]) -> list[Router]:
+def routers_of(specs: Iterable[JsonObject]) -> list[Router]:
     """The routers of the applications. Those of a proxy serve its own purposes, but its middlewares serve all."""
     services = [(spec, reachable(spec, {})) for spec in specs if not is_carrier(object_at(spec, "Labels"))]
     defined = {name: settings for _, service in services for name, settings in service.definitions.items()}

@@ -58,7 +58,7 @@ def admin_service(image: str) -> dict[str, Any]:
         "image": image,
         "environment": {"RELEASE": ADMIN, "START_S": "0"},
         "deploy": {"labels": [f"traefik.http.middlewares.notes-office.ipAllowList.sourceRange={OFFICE}/32"]},
-        "x-skep": {"domain": f"{DOMAIN}/admin", "port": PORT, "middlewares": ["notes-office"]},
+        "x-skep": {"domain": f"{DOMAIN}/admin", "port": PORT, "middlewares": ["notes-office"], "open_path": True},
     }
 
 
