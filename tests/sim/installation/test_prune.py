@@ -49,7 +49,7 @@ def test_a_renamed_job_and_worker_are_named_until_they_are_pruned(site: Roads, i
     site.write(shop(summary=JOB, queue=WEB))
     for _ in range(2):
         told = deploy(site, "shop", is_short=is_short).told
-        assert "stay: shop_report (still scheduled), shop_worker. A renamed one runs twice" in told
+        assert "stay: shop_report (its schedule rests), shop_worker. A renamed worker runs twice" in told
         assert "`skep deploy shop --prune`" in told
 
     pruned = deploy(site, "shop", prune=True, is_short=is_short)
@@ -60,6 +60,21 @@ def test_a_renamed_job_and_worker_are_named_until_they_are_pruned(site: Roads, i
     for prune in (True, False):
         assert deploy(site, "shop", prune=prune) == Result(True, "")
         assert not site.laptop.steps
+
+
+def test_an_orphans_schedule_rests_until_the_file_has_it_again(site: Roads) -> None:
+    job = JOB | {"x-skep": {"schedule": "*/5 * * * *"}}
+
+    def jobs_run_with(stacks: Stacks) -> dict[str, str]:
+        site.start(Road.INSTALL, stacks)
+        site.laptop.run(site.site.sleep(400))
+        schedules = {view["name"]: view["schedule"] for view in site.laptop.get("/v1/workloads") if view["schedule"]}
+        started = (name for name, view in schedules.items() if view["active"] or view["last"]["state"] != "skipped")
+        return {name: schedules[name]["suspended"] for name in started}
+
+    site.start(Road.INSTALL, shop(report=job))
+    assert jobs_run_with(shop(summary=job)) == {"shop_summary": ""}
+    assert jobs_run_with(shop(report=job, summary=job)) == {"shop_report": "", "shop_summary": ""}
 
 
 def test_a_prune_holds_for_one_deploy_of_the_named_stacks(site: Roads) -> None:

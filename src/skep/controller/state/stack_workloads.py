@@ -41,6 +41,13 @@ def is_kept(workload: SpecDocument, stack: SpecDocument) -> bool:
     return origin is not None and stack_jobs.is_kept(origin.service, origin, stack.history)
 
 
+def is_orphaned(workload: SpecDocument, stack: SpecDocument) -> bool:
+    """Whether the stack's newest file lacks this workload."""
+    if stack.fault or (origin := _origin(workload)) is None:
+        return False
+    return all(service.name != origin.service for service in stack_of(stack.spec).contents.services)
+
+
 def is_left_job(workload: SpecDocument, stack: SpecDocument | None) -> bool:
     """Whether the workload is a job that a rollback of its stack has kept, and that no deploy has reached since."""
     if stack is None or stack.fault or (origin := _origin(workload)) is None:

@@ -9,6 +9,7 @@ from skep.controller.runs.runs import Runs
 from skep.controller.state.revisions import is_paused_by_user
 from skep.controller.state.site_pause import SitePause
 from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_workloads import is_orphaned
 from skep.model.formats.timetable import first_due_times_s, in_words, timetable, zone_name
 from skep.model.maintenance import MaintenancePolicy
 from skep.model.runs.schedules import ScheduleView
@@ -21,11 +22,13 @@ from skep.store.documents import Pause, SpecDocument, spec_of
 
 View = TypeVar("View", ChangeView, PlanView, ServicePlanView)
 
+_ORPHANED = "orphaned"
+
 
 class Suspension(NamedTuple):
     """Why a workload's schedule starts no runs.
 
-    `state` is paused or stopped, and `why` says so in a sentence. Both are empty if the schedule is in force.
+    `state` is paused, stopped or orphaned, and `why` says so in a sentence. Both are empty if the schedule is in force.
     """
 
     state: str = ""
@@ -41,7 +44,10 @@ def scheduled_spec(document: SpecDocument | None) -> WorkloadSpec | None:
 
 
 async def suspension(catalog: SpecCatalog, document: SpecDocument) -> Suspension:
-    """Whether the workload is stopped or paused, or a user has paused its stack."""
+    """Whether the workload is stopped or paused, a user has paused its stack, or it has left the stack's file.
+
+    An orphan may have been renamed, and would then run twice.
+    """
     if document.stopped:
         return Suspension("stopped", f"the workload was stopped by {document.stopped.who}")
     if document.paused:
@@ -49,6 +55,8 @@ async def suspension(catalog: SpecCatalog, document: SpecDocument) -> Suspension
     stack = await catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
     if stack and stack.paused and is_paused_by_user(stack):
         return Suspension("paused", f"the stack was paused by {stack.paused.who}")
+    if stack and is_orphaned(document, stack):
+        return Suspension(_ORPHANED, "the job is no longer in its stack's file")
     return Suspension()
 
 
@@ -119,7 +127,7 @@ async def _active_schedule(catalog: SpecCatalog, spec: Spec) -> MaintenancePolic
     stored = await catalog.get(spec.key)
     if stored and not stored.removed:
         after_apply = replace(stored, paused=_by_user(stored))
-        if (await suspension(catalog, after_apply)).state:
+        if (await suspension(catalog, after_apply)).state not in ("", _ORPHANED):
             return None
     return spec
 

@@ -22,7 +22,7 @@ class ScheduleStart:
 class ScheduleView:
     """The schedule of a workload. `overlap` is skip, allow or replace.
 
-    `nextSeconds` is the wall time of the next run. It is 0 while `suspended` is paused or stopped.
+    `nextSeconds` is the wall time of the next run. It is 0 while `suspended` is paused, stopped or orphaned.
     `active` counts the runs that have not ended. `last` is the newest other one, which may be missed or skipped.
     `inWords` is like `every day at 02:30 UTC`, or empty if the schedule has no short description.
     """

@@ -141,9 +141,11 @@ class Comparison:
         declared = {service.name for service in self._stacks[name].spec.contents.services}
         extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
         if extra and not (self._prune and name in self.due):
-            names = (f"{orphan} (still scheduled)" if orphan in self._found.scheduled else orphan for orphan in extra)
+            names = (
+                f"{orphan} (its schedule rests)" if orphan in self._found.scheduled else orphan for orphan in extra
+            )
             yield (
-                f"these services are not in the folder, and stay: {', '.join(names)}. A renamed one runs twice. "
+                f"these services are not in the folder, and stay: {', '.join(names)}. A renamed worker runs twice. "
                 f"To remove them: `{self._pruning_command(name)}`"
             )
 
