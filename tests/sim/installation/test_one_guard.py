@@ -81,8 +81,8 @@ LOSSES = {
     RiskKind.BROKER_RENAMED: Loss(stack(QUEUES), stack(QUEUES, hostname="mq"), "shop_web", 'hostname: "skep-broker"'),
     RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}), "shop", "x-skep.compose can change"),
 }
-ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD}
-"""Only a folder shows these. `test_risks.py` and `test_failed_images.py` have them."""
+ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD, RiskKind.COMPOSE_PATH_LEFT}
+"""Only a folder shows these. `test_risks.py`, `test_failed_images.py` and `test_compose_take_over.py` have them."""
 
 OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
 """`tests/sim/data/test_fills.py` has these."""

@@ -16,7 +16,7 @@ from skep.controller.state.stack_workloads import wanted_workloads
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release, UnsavedGuard
 from skep.controller.volume_pins import Pins
-from skep.model.docker.engine import Node, Service
+from skep.model.docker.engine import Node, Service, Volume
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
@@ -144,6 +144,12 @@ class DataRisks:
             is_known = seen.has or (homes and homes <= seen.lacks)
             found[volume] = bool(seen.has) if is_known else None
         return found
+
+    async def volumes(self, cluster: str) -> list[Volume]:
+        """The volumes of all nodes that answer."""
+        nodes = (node for node in await self._nodes(cluster) if node.state != "down")
+        answers = await asyncio.gather(*(self.pins.volumes_of(cluster, node) for node in nodes))
+        return [volume for answer in answers if isinstance(answer, dict) for volume in answer.values()]
 
     async def _nodes(self, cluster: str) -> Sequence[Node]:
         """The cluster's nodes. Empty for plain Engines, and for a Swarm that does not respond."""

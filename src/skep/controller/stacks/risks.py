@@ -16,12 +16,14 @@ from skep.controller.unsaved.guard import Release
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stacks.paths import path_volumes
 from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.views.views import PLAIN, ApplyOptions
 from skep.model.volumes.volumes import VolumeSwap, VolumeUse
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.sandboxes.guards import opening_risks
 from skep.planner.stacks import brokers
+from skep.planner.stacks.compose_projects import empty_path_risks
 from skep.planner.stacks.compose_rules import rules_risk
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.planner.unsaved.fills import dropped_database_risks
@@ -86,6 +88,7 @@ class StackRisks:
         outdated = options.sender.outdated_builds if options.sender else ()
         risks = [
             *await self._of_volumes(survey, options),
+            *await self._of_compose_project(survey),
             *await self.data.versions.risks(databases),
             *(change.risk for change in await self._refused_logins(survey)),
             *_second_writers(survey),
@@ -143,6 +146,13 @@ class StackRisks:
                 told.update({use.volume for use in own.dropped} - switched)  # a warning must not hide their block
         risks += await self._of_lost_mounts(survey, told)
         return [*risks, *await self._of_invalid_stacks(survey, folder, volume_uses(running))]
+
+    async def _of_compose_project(self, survey: StackSurvey) -> list[Risk]:
+        """The risks of a stack's first deploy, if it takes the place of a Compose project."""
+        new = survey.new_workloads()
+        if survey.before or not any(map(path_volumes, new)):
+            return []
+        return [*empty_path_risks(new, survey.containers, await self.data.volumes(survey.cluster.name))]
 
     async def _of_lost_mounts(self, survey: StackSurvey, told: Collection[str]) -> list[Risk]:
         wanted = {spec.name: spec for spec in survey.workloads}

@@ -45,6 +45,8 @@ class RiskKind(Enum):
     """A volume starts empty while another is unused, and nothing shows that it takes that one's place."""
     PATH_CHANGED = auto()
     """A `./path` or a database loses its volume, or a path hides other content."""
+    COMPOSE_PATH_LEFT = auto()
+    """A `./path` starts as an empty volume, although a Compose project has had the stack's name on the hosts."""
     MOUNT_LOST = auto()
     """A service no longer has any other volume or host path where it had it."""
     DATABASE_VERSION = auto()

@@ -2,9 +2,11 @@
 
 from collections.abc import Iterator, Sequence
 
-from skep.model.docker.engine import Container
+from skep.model.docker.engine import Container, Volume
 from skep.model.errors import Fault
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.paths import mounted_paths
+from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import Life
 from skep.planner.render.anonymous_volumes import is_named_by_docker
 from skep.planner.render.container_spec import life_of
@@ -45,6 +47,30 @@ def notes(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> Itera
         names = ", ".join(container.name for container in own)
         problem = f"Compose project {project} still has {names}, which must not start again"
         yield ". ".join([problem, f"Remove it with `docker compose -p {project} down`", *_left_behind(new, own)])
+
+
+def empty_path_risks(
+    new: Sequence[WorkloadSpec], containers: Sequence[Container], volumes: Sequence[Volume]
+) -> Iterator[Risk]:
+    """The risks of a new stack's `./paths`, whose files Compose has kept in folders. `volumes` are those of all nodes.
+
+    After `docker compose down`, only its named volumes show that the project has run.
+    """
+    projects = {volume.labels.get(PROJECT_LABEL) for volume in volumes}
+    if not (_twins(new, containers) or any(origin_of(spec).stack in projects for spec in new)):
+        return
+    existing = {volume.name for volume in volumes}
+    empty = {
+        mount.source: paths[mount.target]
+        for spec in new
+        if (paths := mounted_paths(spec))
+        for mount in spec.mounts
+        if mount.target in paths and mount.source not in (*existing, *origin_of(spec).options.disposable)
+    }
+    for volume, path in sorted(empty.items()):
+        text = f"{path} would start empty, as the volume {volume}, without the files of the Compose project"
+        remedy = 'Copy them into that volume first: see "Bring existing data" in docs/deploy.md'
+        yield Risk(RiskKind.COMPOSE_PATH_LEFT, text, names=(volume,), remedy=remedy)
 
 
 def _twins(new: Sequence[WorkloadSpec], containers: Sequence[Container]) -> list[Container]:

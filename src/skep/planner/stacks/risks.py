@@ -24,6 +24,7 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.BACKED_UP_VOLUME_DROPPED:  Severity.BLOCKED,
     RiskKind.VOLUME_UNUSED:             Severity.WARNING,
     RiskKind.PATH_CHANGED:              Severity.BLOCKED,
+    RiskKind.COMPOSE_PATH_LEFT:         Severity.BLOCKED,
     RiskKind.MOUNT_LOST:                Severity.WARNING,
     RiskKind.DATABASE_VERSION:          Severity.BLOCKED,
     RiskKind.IDLE_DATABASE_VERSION:     Severity.WARNING,
