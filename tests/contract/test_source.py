@@ -90,6 +90,7 @@ async def test_a_push_changes_the_head_and_only_its_stacks_marks(bed: Bed) -> No
     second = await bed.source.read("main")
     assert [name for name, stack in first.stacks.items() if stack.mark != second.stacks[name].mark] == ["shop"]
     assert first.setup == second.setup
+    assert 0 < first.committed_s <= second.committed_s
 
 
 async def test_a_forced_push_is_followed(bed: Bed) -> None:

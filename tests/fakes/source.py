@@ -48,7 +48,8 @@ class FakeSource:
             for spec in specs
         }
         faults = {name: (Fault(message, file=_file(name)),) for name, message in (unreadable or {}).items()}
-        self.commits[commit] = Commit(CommitInfo(commit, author, subject), stacks, faults, dict(self.setup))
+        info = CommitInfo(commit, author, subject)
+        self.commits[commit] = Commit(info, stacks, faults, dict(self.setup), committed_s=len(self.commits) + 1)
         self.branches[branch], self.refusals[commit] = commit, refused
         return commit
 

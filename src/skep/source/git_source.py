@@ -6,6 +6,7 @@ import re
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, UnavailableError, shortened
@@ -128,11 +129,14 @@ class GitSource:
             options = ("--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules")
             await self._call_remote(self._git, "fetch", *options, ref=f"+refs/heads/{branch}:{_REF}")
         revision = _REF if is_new else head
-        info = _parse_info(await self._git.run("log", "-1", "--format=format:%H%x00%an%x00%s", revision, "--"))
+        logged = await self._git.run("log", "-1", "--format=format:%ct%x00%H%x00%an%x00%s", revision, "--")
+        time, _, identity = logged.partition(b"\0")
+        info = _parse_info(identity)
         if is_new:
             self._fetched.append(info.id)
         listed = await self._git.run("ls-tree", "-r", "-t", "-l", "-z", info.id)
-        return await asyncio.to_thread(self._parse, info, listed)
+        commit = await asyncio.to_thread(self._parse, info, listed)
+        return replace(commit, committed_s=float(time) if time.isdigit() else 0.0)
 
     def _parse(self, info: CommitInfo, listed: bytes) -> Commit:
         """Check the commit's size by the output of `git ls-tree`, and read its stacks. This blocks."""

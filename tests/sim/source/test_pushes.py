@@ -86,12 +86,28 @@ async def test_changed_settings_ask_for_an_install_which_polls_await(site: Follo
 
 
 @scenario
-async def test_a_forced_push_returns_to_the_earlier_commit(site: Followed) -> None:
+async def test_a_forced_push_returns_to_the_earlier_commit_after_a_sync(site: Followed) -> None:
     await site.push(ONE)
     first = site.git.branches["main"]
     await site.push(TWO)
     site.git.force(first)
-    assert (await site.result(), site.images(), (await site.view()).commit) == ("synced", {"web": "web:1"}, first)
+    assert (await site.result(), site.images()) == ("failed", {"web": "web:2"})
+    assert "has gone back" in (await site.source.plan()).hold
+    assert (await site.sync(), site.images(), (await site.view()).commit) == ("synced", {"web": "web:1"}, first)
+
+
+@scenario
+async def test_a_restored_git_server_undoes_nothing(site: Followed) -> None:
+    await site.push(ONE)
+    unseen, newest = site.git.push(TWO), site.git.push(THREE)
+    assert await site.result() == "synced"
+    site.git.force(unseen)
+    assert (await site.sync(), site.images()) == ("failed", {"web": "web:3"})
+    await site.restart()
+    await site.sleep(60)
+    assert (await site.result(), site.images()) == ("failed", {"web": "web:3"})
+    site.git.force(newest)
+    assert (await site.result(), await site.generation()) == ("synced", 2)
 
 
 @scenario

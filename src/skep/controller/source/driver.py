@@ -169,7 +169,8 @@ class SourceDriver:
         since_s = (record.outage_s or self._clock.wall_s()) if self._outage else 0.0
         record = replace(record, served=self._served, outage=self._outage, outage_s=since_s)
         if isinstance(self._newest, Commit):
-            if refusal := commits.defaults_refusal(self._newest, installed.defaults):
+            refusal = commits.defaults_refusal(self._newest, installed.defaults)
+            if refusal := refusal or commits.older_refusal(record, self._newest):
                 return commits.refused(record, CommitRefusedError(self._newest.info, [Fault(refusal)]))
             record = swaps.with_swap(record, swap)
             return commits.accepted(record, self._newest, states, installed.setup, prune=self._parts.options.prune)

@@ -11,7 +11,7 @@ from skep.model.source.commit import Commit, CommitStack
 from skep.model.source.source import IMAGE_WAIT_S, SourcePlanView, SourceStackPlan, StackSync, SyncAction, SyncState
 from skep.model.spec import StackSpec
 from skep.model.stacks.risks import FolderVolumes
-from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text
+from skep.planner.source.commits import accepted, assigned, defaults_refusal, heirs_text, older_refusal
 from skep.planner.source.progress import DUE, Obstacle, followed
 from skep.planner.source.reports import block_text
 from skep.planner.source.swaps import swap_block, with_swap
@@ -68,7 +68,8 @@ async def plan_sync(parts: SourceParts, branch: str) -> SourcePlanView:
     notes = []
     if record.paused:
         notes.append(Remark("the source is paused: nothing changes until `skep source resume`"))
-    hold = defaults_refusal(commit, installed.defaults) or block_text(after)
+    older = older_refusal(record, commit) if branch == parts.options.branch else ""
+    hold = defaults_refusal(commit, installed.defaults) or older or block_text(after)
     return SourcePlanView(branch, commit.info, tuple(plans), hold, after.needs_install, remarks=tuple(notes))
 
 

@@ -69,6 +69,7 @@ class Commit:
 
     setup: keyed digests of the values in machines.yaml and skep.toml, by these names. Only `skep install` applies them.
     defaults: those that its marker names. Only `skep install` changes them.
+    committed_s: the wall time of its committer. A rebase and an amendment renew it.
     """
 
     info: CommitInfo
@@ -76,6 +77,7 @@ class Commit:
     unreadable: Mapping[str, tuple[Fault, ...]] = field(default_factory=dict)
     setup: Mapping[str, str] = field(default_factory=dict)
     defaults: Defaults = OLD_DEFAULTS
+    committed_s: float = 0.0
 
 
 class CommitRefusedError(InvalidError):

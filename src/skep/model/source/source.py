@@ -198,6 +198,7 @@ class SourceRecord:
     retries: a user has asked to try the failed stacks again.
     outage: the error of the last poll. Polls have failed since `outage_s`.
     swap: the volumes that the branch has dropped, and the empty ones in their place. Their stacks are blocked.
+    reached_s: the `committed_s` of the last commit that was not refused.
     """
 
     commit: CommitInfo | None = None
@@ -214,3 +215,4 @@ class SourceRecord:
     outage: str = ""
     outage_s: float = 0.0
     swap: VolumeSwap = field(default_factory=VolumeSwap)
+    reached_s: float = 0.0

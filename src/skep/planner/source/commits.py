@@ -55,6 +55,21 @@ def defaults_refusal(commit: Commit, installed: str) -> str:
     return f"{MARKER_FILE} lacks the installed defaults of {installed}. Push the file that `{SWITCH_COMMAND}` writes"
 
 
+def older_refusal(record: SourceRecord, commit: Commit) -> str:
+    """Why a commit is blocked that is older than the last accepted one, or "". The git server may have been restored.
+
+    The copy has no history, and polls skip commits, so only the times tell. A sync counts as consent only if it was
+    requested after the refusal.
+    """
+    is_wanted = record.retries and record.commit == commit.info
+    if commit.committed_s >= record.reached_s or is_wanted:
+        return ""
+    return (
+        "the branch has gone back to an older commit, as after a restore of the git server. Push the missing "
+        "commits. To deploy this one, run `skep source sync`"
+    )
+
+
 def accepted(
     record: SourceRecord, commit: Commit, states: StackStates, setup: Mapping[str, str], *, prune: bool
 ) -> SourceRecord:
@@ -62,6 +77,7 @@ def accepted(
     held = _held_removals(record, commit, states) if prune else ()
     needs_install = tuple(sorted(file for file, digest in setup.items() if commit.setup.get(file) != digest))
     after = replace(_at(record, commit.info), refusal="", held=held, needs_install=needs_install, has_synced=True)
+    after = replace(after, reached_s=commit.committed_s)
     if held:
         return after
     syncs = assigned(record.stacks, commit, states, prune=prune, retries=record.retries)
