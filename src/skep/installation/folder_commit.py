@@ -61,7 +61,7 @@ class FolderCommit:
         """Relate these commits to `head`."""
         if not self.head:
             return Ancestry(git_error=git_error(self.path) if commits else "")
-        contained = frozenset(filter(self._contains, commits))
+        contained = frozenset(filter(self.contains, commits))
         left = frozenset(filter(self._has_left, commits - contained))
         return Ancestry(contained, left, has_loose_serial=self.changed_fields == _SERIAL_FIELDS)
 
@@ -70,7 +70,7 @@ class FolderCommit:
         branches = ("for-each-ref", "--count=1", f"--contains={commit}", "refs/heads", "refs/remotes")
         return "change" in self.changed_fields and bool(git_output(self.path, *branches))
 
-    def _contains(self, commit: str) -> bool:
+    def contains(self, commit: str) -> bool:
         """Whether `head` is this commit or descends from it. False if git cannot tell, as in a shallow clone."""
         return git_output(self.path, "merge-base", "--is-ancestor", "--", commit, self.head) is not None
 

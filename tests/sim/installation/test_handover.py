@@ -22,6 +22,7 @@ from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.terminal import Terminal
 from skep.cli.terminal.errors import CommandError, NoServerError, ServerRefusalError
 from skep.installation.surroundings import Preview
+from skep.model.errors import RefusedError
 from skep.model.source.commit import CommitStack
 from skep.model.source.source import SourceOptions
 from skep.specs.endpoints import SshTarget
@@ -142,6 +143,21 @@ def test_an_old_checkout_undoes_nothing_until_it_drops_the_source(synced: Team) 
         synced.install()
     synced.restart_server()
     assert (synced.install(), synced.lasting_version()) == (DEPLOYED, "1")
+
+
+def test_a_folder_that_lacks_a_deployed_commit_cannot_drop_the_source(synced: Team) -> None:
+    pulled = {synced.git.branches["main"]}
+    synced.edit("2")
+    synced.push()
+    synced.wait()
+    leader = synced.leader()
+    leader.handover = Handover(has_commit=pulled.__contains__)
+    with pytest.raises(RefusedError, match=r"git pull.*--overwrite"):
+        leader.preview(SERVERS, [], [A, B, C], is_final=True)
+    with pytest.raises(RefusedError, match="git pull"):
+        leader.preview_machines(SERVERS, [], [A, B, C])
+    pulled.add(synced.git.branches["main"])
+    assert "stop following" in leader.preview(SERVERS, [], [A, B, C], is_final=True).sections["Source"][0]
 
 
 def test_a_pull_rolls_out_a_moved_tag_beside_the_source(synced: Team) -> None:

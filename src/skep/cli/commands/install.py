@@ -285,9 +285,9 @@ def _run_installer(
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[FolderStack], allowed: Consent) -> Handover:
-    if settings.source is None:
-        return Handover()
     folder = secrets.folder
+    if settings.source is None:
+        return Handover() if allowed.overwrite or allowed.restore else Handover(has_commit=folder.commit.contains)
     warnings = ignore_warnings(folder.path, stacks)
     return Handover(settings.source, setup_of(folder, secrets), warnings, is_new=allowed.may_found)
 

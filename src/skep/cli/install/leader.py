@@ -105,6 +105,7 @@ class ApiLeader:
         self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
     ) -> Preview:
         client = self._client(servers) if servers else None
+        self.handover.require_pull(client)
         groups = self._plan_groups(client, skipped, known, is_final=False)
         self.switch.is_due(installed_defaults(client) if client else None)  # refuses dropped defaults
         return Preview({"Groups": groups}, machines_differ=bool(groups), files=files_of(self.stacks))
@@ -143,6 +144,7 @@ class ApiLeader:
     ) -> Preview:
         client = self._client(servers) if servers else None
         self._previewed_by = client
+        self.handover.require_pull(client)
         groups = self._plan_groups(client, skipped, known, is_final=is_final)
         if self.exchange and not (is_new or self._rebuild_plan):
             self.exchange.fetch_if_possible(client)

@@ -23,7 +23,7 @@ from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.cli.terminal.output import INDENT, plain, say
 from skep.cli.views.source_tables import PATH, PLAN_S, short, state_text
 from skep.installation.checkout import git_output
-from skep.model.errors import Fault
+from skep.model.errors import Fault, RefusedError
 from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACKS, SUFFIX
 from skep.model.json import object_at
 from skep.model.source.source import SourceOptions
@@ -122,6 +122,7 @@ class Handover:
     pulls: the install rolls out moved tags, whoever deploys the stacks.
     has_stacks: at the last look, the source had taken the stacks over.
     converted: as from `converted_files`.
+    has_commit: whether the folder has the changes of this commit, or may undo them.
     """
 
     options: SourceOptions | None = None
@@ -131,8 +132,25 @@ class Handover:
     has_stacks: bool = False
     pulls: bool = False
     converted: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    has_commit: Callable[[str], bool] = lambda _: True
 
     # --- The plan
+
+    def require_pull(self, client: Client | None) -> None:
+        """Raise RefusedError if the folder drops the source, and lacks a commit of its stacks.
+
+        The servers forget these commits with the source, so this must precede their restart.
+        """
+        try:
+            view = source_of(client) if client and not self.options else None
+        except CommandError:
+            return  # the install may be the repair of the servers
+        commits = {stack["commit"] for stack in view["stacks"]} if view else set()
+        if lacked := sorted(short(commit) for commit in commits if not self.has_commit(commit)):
+            raise RefusedError(
+                f"without [source], this install deploys the folder's stacks, and would undo commit {', '.join(lacked)}"
+                ". Run `git pull` first. If a force-push has replaced it, or to undo it, add --overwrite"
+            )
 
     def plan(self, client: Client | None, stacks: Sequence[FolderStack]) -> SourcePlan:
         """Describe what the install does to the source.
