@@ -318,7 +318,7 @@ def test_a_plan_needs_no_server(laptop: Laptop) -> None:
     laptop.write("shop")
     line = "stack/shop: deploy, if it is new or changed (web)"
     lines = ["stack/shop: deploy (web)"]
-    first = StacksPlan(lines, has_work=True, is_settled=False, notes=lines)
+    first = StacksPlan(lines, has_work=True, is_settled=False, notes=lines, new=frozenset({"shop"}))
     assert plan_stacks(None, laptop.read(), is_new=True) == first
     shown, later = plan_stacks(None, laptop.read()).lines
     assert shown == line and "does not ask again" in later

@@ -164,8 +164,8 @@ async def test_an_allow_list_with_the_gateway_is_a_problem_over_ipv6(site):
     assert problem.detail.startswith("the allow-list office lets everybody in")
 
 
-SUBNET = "    name: proxy\n    ipam: {config: [subnet: 10.92.0.0/24]}"
-WITH_SUBNET = NEW.replace("    name: proxy", SUBNET)
+SUBNET = "    name: proxy\n    ipam: {config: [subnet: 10.92.0.0/24]}\n"
+WITH_SUBNET = NEW.replace("    name: proxy\n", SUBNET)
 """A simulated Swarm assigns no subnet, which would fail the checkup."""
 
 
@@ -214,11 +214,11 @@ async def test_own_metrics_and_other_proxies_get_only_the_requirements(site):
 
 async def follow_suggestion(site: Site, text: str) -> dict[str, Any]:
     """Deploy a file, and then deploy it with the doctor's lines. Returns the proxy's service in the edited file."""
-    await site.deploy_proxy(text.replace("    name: proxy", SUBNET))
+    await site.deploy_proxy(text.replace("    name: proxy\n", SUBNET))
     before = await site.core.doctor.examine("managers")
     [suggestion] = before.suggestions
     assert (before.passed, "restarts the proxy" in suggestion) == (True, True)
-    edited = with_suggestion(text.replace("    name: proxy", SUBNET), suggestion)
+    edited = with_suggestion(text.replace("    name: proxy\n", SUBNET), suggestion)
     await site.deploy_proxy(edited)
     assert (await site.core.doctor.examine("managers")).suggestions == ()
     assert yaml.safe_load(edited)["configs"].items() >= yaml.safe_load(NEW)["configs"].items()
