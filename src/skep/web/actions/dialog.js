@@ -17,6 +17,7 @@ import { commandWords, showRun } from "./runs.js";
  * @typedef {object} DialogOptions
  * @property {() => Promise<Proposal | null>} propose Resolves to null if the input is incomplete.
  * @property {Field[]} [fields] The inputs of the plan. The first one gets the focus, unless it is hidden.
+ * @property {Field[]} [options] Further inputs, which are folded away at first.
  * @property {() => string | undefined} [hint] Stands in for the plan while the input is incomplete.
  * @property {string} [label] The button's text while there is no plan. By default the title.
  * @property {string} [back] The text of the button that closes the dialog.
@@ -69,7 +70,10 @@ function openDrain(node, title) {
   repository.input.hidden = true;
   moves.addEventListener("input", () => repository.input.toggleAttribute("hidden", !moves.checked));
   showDialog(title, {
-    fields: [{ input: moves, label: "Move its data to other nodes first", class: "plan-option" }, repository],
+    fields: [
+      { input: moves, label: "Move its data to other nodes first (--move-data)", class: "plan-option" },
+      repository,
+    ],
     async propose() {
       const data = moves.checked ? { moveData: true, repository: repository.input.value.trim() } : {};
       const proposal = await proposeForNode("drain", node, data);
@@ -81,14 +85,20 @@ function openDrain(node, title) {
 
 /** The field for a volume whose policy names no repository. */
 export function repositoryField() {
-  return { input: h("input", { ...VERBATIM, placeholder: "Needed only if there are several" }), label: "Repository" };
+  return {
+    input: h("input", { ...VERBATIM, placeholder: "Needed only if there are several" }),
+    label: "Repository (--from)",
+  };
 }
 
 /**
  * @param {string} title
  * @param {DialogOptions} options
  */
-export function showDialog(title, { propose, fields = [], hint, label = title, back = "Cancel", onDone }) {
+export function showDialog(
+  title,
+  { propose, fields = [], options = [], hint, label = title, back = "Cancel", onDone },
+) {
   if (document.querySelector(".plan-dialog[open]")) return;
   const closed = new AbortController();
   const dialog = h("dialog", { class: "plan-dialog", "aria-labelledby": "plan-title" });
@@ -117,11 +127,18 @@ export function showDialog(title, { propose, fields = [], hint, label = title, b
   document.body.append(dialog);
   dialog.showModal();
   review.focus();
+  if (options.length) review.form.prepend(foldedFields(options));
   review.form.prepend(...fields.map(fieldRow));
-  for (const { input } of fields) input.addEventListener("input", () => review.update(TYPING_DELAY_MS));
+  for (const { input } of [...fields, ...options])
+    input.addEventListener("input", () => review.update(TYPING_DELAY_MS));
   const first = fields[0]?.input;
   first?.focus();
   if (first instanceof HTMLInputElement && !first.hidden) first.select();
+}
+
+/** @param {Field[]} fields */
+function foldedFields(fields) {
+  return h("details", { class: "plan-more" }, h("summary", null, "More options"), fields.map(fieldRow));
 }
 
 /** @param {Field} field */

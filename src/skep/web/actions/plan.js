@@ -5,7 +5,7 @@ import { store } from "../core/store.js";
 import { duration, timestamp } from "../core/time.js";
 
 /** @import { DrainEffectView, EffectView, FieldView, NodeChangeView, PlanView } from "../core/schema.js" */
-/** @import { ServicePlanView, StackPlanView } from "../core/schema.js" */
+/** @import { Remark, ServicePlanView, StackPlanView } from "../core/schema.js" */
 /**
  * @typedef {object} PlanItem
  * @property {string} name
@@ -52,9 +52,16 @@ export function objectPlan(views) {
   return plan;
 }
 
+/** A plan that has only these remarks. @param {Remark[]} remarks */
+export function remarksPlan(remarks) {
+  const plan = emptyPlan();
+  addRemarks(plan, { remarks });
+  return plan;
+}
+
 /**
  * @param {Plan} plan
- * @param {PlanView} view
+ * @param {{remarks: Remark[], stack?: StackPlanView | null}} view
  * @param {string} prefix
  */
 function addRemarks(plan, view, prefix = "") {

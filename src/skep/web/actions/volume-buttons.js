@@ -1,16 +1,31 @@
-// The buttons of a volume. Each opens a plan, and none acts by itself.
+// The buttons of a volume, and those of a stack's backups. Each opens a plan, and none acts by itself.
 
 import { otherNodes } from "../core/volumes.js";
 import { dialogButton } from "./buttons.js";
 import { mayChange } from "./target.js";
 
-/** @import { OldCopy, SnapshotView, VolumeView } from "../core/schema.js" */
+/** @import { OldCopy, SnapshotView, StackTransfer, VolumeView } from "../core/schema.js" */
 
 const dialogs = () => import("./volumes.js");
+const stackDialogs = () => import("./stack-transfers.js");
+
+/** @param {string} stack @param {StackTransfer | null | undefined} transfer The running one. */
+export function stackBackupButtons(stack, transfer) {
+  if (!mayChange()) return [];
+  /** @type {(label: string, open: () => unknown) => HTMLElement} */
+  const button = (label, open) =>
+    dialogButton(`${label}…`, open, { key: label, "aria-label": `${label}: stack ${stack}` });
+  if (transfer) return [button(`Cancel the ${transfer.kind}`, async () => (await stackDialogs()).openCancel(transfer))];
+  return [
+    button("Back up", async () => (await stackDialogs()).openBackup(stack)),
+    button("Drill", async () => (await stackDialogs()).openRestore("drill", stack)),
+    button("Restore", async () => (await stackDialogs()).openRestore("restore", stack)),
+  ];
+}
 
 /**
  * The buttons that apply to the volume now. None for a viewer, while the server is unreachable, and during a transfer
- * of its stack.
+ * of its stack. A volume that is backed up with its stack has the stack's backup and restore, which know its dumps.
  * @param {VolumeView} volume
  * @param {string} [style] The buttons' class.
  */
@@ -23,9 +38,15 @@ export function volumeButtons(volume, style = "") {
   if (transfer) return [button(`Cancel the ${transfer.kind}`, async () => (await dialogs()).openCancel(transfer))];
   const hasData = state !== "lost" && !volume.damage;
   const mayMove = hasData && otherNodes(volume).length > 0;
+  const stack = volume.stackBackups?.stack;
+  const backUp = async () => (stack ? (await stackDialogs()).openBackup(stack) : (await dialogs()).openBackup(volume));
+  const restore = async () =>
+    stack
+      ? (await stackDialogs()).openRestore("restore", stack, volume.services[0])
+      : (await dialogs()).openRestore(volume);
   return [
-    ...(hasData ? [button("Back up", async () => (await dialogs()).openBackup(volume))] : []),
-    button("Restore", async () => (await dialogs()).openRestore(volume)),
+    ...(hasData ? [button("Back up", backUp)] : []),
+    button("Restore", restore),
     ...(mayMove ? [button("Move", async () => (await dialogs()).openMove(volume))] : []),
   ];
 }

@@ -2,14 +2,14 @@
 
 import { ApiError, send } from "../core/api.js";
 import { h, VERBATIM } from "../core/dom.js";
-import { capitalized, sortedBy } from "../core/format.js";
-import { nodeStatus } from "../core/parts.js";
+import { capitalized } from "../core/format.js";
 import { go } from "../core/router.js";
 import { timestamp } from "../core/time.js";
 import { otherNodes, shortId, volumeAddress } from "../core/volumes.js";
 import { repositoryField, showDialog } from "./dialog.js";
 import { emptyPlan, outageText } from "./plan.js";
 import { pathOf } from "./target.js";
+import { nodeChoice, switchesOf } from "./transfer-options.js";
 
 /** @import { OldCopy, SnapshotView, Transfer, TransferPlanView } from "../core/schema.js" */
 /** @import { VolumeChangeView, VolumeView } from "../core/schema.js" */
@@ -30,13 +30,13 @@ export function openBackup(volume) {
 /** @param {VolumeView} volume @param {SnapshotView} [snapshot] By default the newest backup. */
 export function openRestore(volume, snapshot) {
   const node = nodeChoice(
-    volume,
+    otherNodes(volume),
     volume.node && volume.state !== "lost" ? `${volume.node} (its node)` : "Let skep choose",
   );
   const name = h("input", { ...VERBATIM, placeholder: "Leave empty to restore in place" });
   const fields = [
-    { input: node, label: "Node" },
-    { input: name, label: "As a new volume" },
+    { input: node, label: "Node (--node)" },
+    { input: name, label: "As a new volume (--as)" },
   ];
   const chosen = snapshot ? { snapshot: snapshot.id, repository: snapshot.repository } : {};
   const body = () => ({ ...chosen, node: node.value || null, asName: name.value.trim() || null });
@@ -45,16 +45,8 @@ export function openRestore(volume, snapshot) {
 
 /** @param {VolumeView} volume */
 export function openMove(volume) {
-  const node = nodeChoice(volume, "Choose a node");
+  const node = nodeChoice(otherNodes(volume), "Choose a node");
   openTransfer("move", volume, [{ input: node, label: "To node" }], () => (node.value ? { node: node.value } : null));
-}
-
-/** @param {VolumeView} volume @param {string} usual The text for no choice. */
-function nodeChoice(volume, usual) {
-  const options = sortedBy(otherNodes(volume), (node) => node.name).map((node) =>
-    h("option", { value: node.nodeId }, node.name, nodeStatus(node) && ` (${nodeStatus(node)})`),
-  );
-  return h("select", null, h("option", { value: "" }, usual), options);
 }
 
 /**
@@ -67,12 +59,20 @@ function nodeChoice(volume, usual) {
 function openTransfer(kind, volume, fields, input, hasRepository = false) {
   const title = `${WORDS[kind].verb} ${volume.name}`;
   const repository = repositoryField();
+  const switches = switchesOf(kind);
+  const asksRepository = !volume.repository && !hasRepository;
   showDialog(title, {
-    fields: volume.repository || hasRepository ? fields : [...fields, repository],
+    fields: asksRepository ? [...fields, repository] : fields,
+    options: [...(asksRepository || hasRepository ? [] : [repository]), ...switches.fields],
     hint: () => "Choose a node to see the plan.",
     async propose() {
       const given = input();
-      const body = { cluster: volume.cluster, repository: repository.input.value.trim(), ...given };
+      const body = {
+        cluster: volume.cluster,
+        repository: repository.input.value.trim(),
+        ...switches.values(),
+        ...given,
+      };
       return given && proposeTransfer(kind, volume.name, body, title);
     },
     onDone: () => go(volumeAddress(volume)),

@@ -13,6 +13,7 @@ import { useSection } from "./details/resources.js";
 import { revisionList } from "./details/revisions.js";
 import { RunList, scheduleSection, scheduleSummary } from "./details/runs.js";
 import { DetailScreen } from "./details/screen.js";
+import { stackBackups } from "./details/stack-backups.js";
 import { objectPanel, readiness } from "./details/status.js";
 import { mayAffectVolumes, volumeList } from "./details/volumes.js";
 
@@ -44,6 +45,7 @@ export function render(name, signal) {
       const build = builds(service);
       const replicas = store.replicasOf(name);
       const ports = [...new Set(description.status.value?.endpoints)].map((address) => ({ address }));
+      const volumes = description.status.value?.volumes;
       const state = mode === "job" ? "complete" : "ready";
       const summary = schedule ? scheduleSummary(schedule) : readiness(service, "replica", state);
       const hidesConsole = Boolean(schedule) && replicas.length === 0;
@@ -64,7 +66,8 @@ export function render(name, signal) {
         side: [
           schedule && scheduleSection(schedule),
           useSection(service),
-          volumeList(description.status.value?.volumes, pagers.volumes),
+          stackBackups(volumes?.find((volume) => volume.stackBackups)?.stackBackups?.stack, volumes),
+          volumeList(volumes, pagers.volumes),
           portList(ports, pagers.ports),
           revisionList(description, pagers.releases, progress(service, replicas)),
         ],

@@ -1,5 +1,7 @@
 // The screen of the git source: its newest commit, its problems, and the state of each stack.
 
+import { dialogButton } from "../actions/buttons.js";
+import { mayChange } from "../actions/target.js";
 import { h, icon, loadStyles, patch } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
 import { emptyState, link } from "../core/parts.js";
@@ -53,7 +55,7 @@ export function render(_argument, signal) {
     ];
     patch(
       element,
-      h("div", { class: "screen-header" }, h("h1", null, "Source")),
+      h("div", { class: "screen-header" }, h("h1", null, "Source"), view && pauseButton(view, () => source.refresh())),
       error && h("p", { key: "error", class: "fault" }, `Cannot load the current state: ${error}`),
       view && [status(view), h("div", { class: "detail-columns" }, columns)],
     );
@@ -63,6 +65,12 @@ export function render(_argument, signal) {
   setBreadcrumbs([{ label: "Source" }]);
   source.refresh();
   return element;
+}
+
+/** @param {SourceView} view @param {() => void} onDone */
+function pauseButton({ paused }, onDone) {
+  const open = async () => (await import("../actions/source.js")).openSourceDialog(paused ? "resume" : "pause", onDone);
+  return mayChange() && dialogButton(paused ? "Resume…" : "Pause…", open, { class: paused ? "primary" : "" });
 }
 
 /** @param {SourceView} view */

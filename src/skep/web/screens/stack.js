@@ -101,7 +101,6 @@ export function render(name, signal) {
       const cluster = view?.cluster || rows[0]?.service?.cluster || "";
       const { ready, desired } = view ?? { ready: rows.filter(SERVICES.isHealthy).length, desired: rows.length };
       const count = { ready, desired, cluster, stale: rows.some(({ service }) => service?.stale) };
-      const member = view?.volumes.find((volume) => volume.stackBackups?.stack === name);
       return {
         breadcrumbs: [{ label: name }],
         badge: readyCount("stack", name),
@@ -116,7 +115,7 @@ export function render(name, signal) {
         side: [
           sourceSection(name, source.value),
           stackLosses(name, ages.value),
-          stackBackups(member, member?.policy),
+          stackBackups(name, view?.volumes),
           volumeList(view?.volumes, pagers.volumes),
           portList(ports(published.value ?? []), pagers.ports),
           revisionList(description, pagers.deploys),

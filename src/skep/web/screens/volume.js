@@ -143,7 +143,11 @@ export function render(argument, signal) {
     const history = stored.value?.transfers ?? [];
     const known = (read.value ?? stored.value)?.snapshots.map((one) => ({ ...one, volume }));
     const main = [known && snapshots.draw(known, originOf(read)), stored.value && transfers.draw(history)];
-    const side = [section("Details", null, properties(details(volume))), stackBackups(volume), oldCopies(volume)];
+    const side = [
+      section("Details", null, properties(details(volume))),
+      stackBackups(volume.stackBackups?.stack, [volume]),
+      oldCopies(volume),
+    ];
     const columns = [h("div", { class: "detail-main" }, main), h("div", { class: "detail-side" }, side)];
     const faults = [...new Set([list, stored, read].flatMap(faultsOf))];
     const last = history.find((one) => !one.isOfOldCopy);

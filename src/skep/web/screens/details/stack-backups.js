@@ -1,6 +1,8 @@
-// The last set of a stack, its last proof and its running transfer.
+// The last set of a stack, its last proof, its running transfer and its buttons.
 
+import { stackBackupButtons } from "../../actions/volume-buttons.js";
 import { h } from "../../core/dom.js";
+import { message } from "../../core/messages.js";
 import { backupAge, duration, since } from "../../core/time.js";
 import { activity, shortId, transferProgress } from "../../core/volumes.js";
 import { properties, section } from "./lists.js";
@@ -8,24 +10,34 @@ import { properties, section } from "./lists.js";
 /** @import { StackBackupSummary, VolumeView } from "../../core/schema.js" */
 
 /**
- * The section for the stack of this volume, or nothing if it is in no set.
- * @param {VolumeView | undefined} volume
- * @param {string} [policy]
+ * The section of a stack with these volumes, or nothing if none of them can be backed up with it.
+ * @param {string | undefined} stack
+ * @param {readonly VolumeView[]} volumes
  */
-export function stackBackups(volume, policy) {
-  if (!volume?.stackBackups) return null;
-  const { stack, setId, setSeconds, transfer, drillError, proof } = volume.stackBackups;
+export function stackBackups(stack, volumes = []) {
+  const member = volumes.find((volume) => volume.stackBackups?.stack === stack);
+  if (!stack || !(member || volumes.some(({ state, policy }) => state !== "remote" && !policy))) return null;
+  const summary = member?.stackBackups;
+  const { setId, setSeconds = 0, transfer, backupError, drillError, proof } = summary ?? {};
+  const buttons = stackBackupButtons(stack, transfer);
   return section(
     `Backups of stack ${stack}`,
     null,
     properties({
       Running: transfer && [h("b", null, activity(transfer)), transferProgress(transfer)],
       "Last backup": setId ? [h("code", null, shortId(setId)), " · ", backupAge(setSeconds, " ago")] : "none",
-      "Last drill": drillError && h("span", { class: "badge needs-you" }, "failed"),
-      [proof === "files restored" ? "Drill passed" : "Proven"]: proofText(volume.stackBackups),
-      Policy: policy,
+      "Last attempt": backupError && failure(backupError),
+      "Last drill": drillError && failure(drillError),
+      [proof === "files restored" ? "Drill passed" : "Proven"]: summary ? proofText(summary) : "never",
+      Policy: member?.policy,
     }),
+    buttons.length > 0 && h("div", { key: "buttons", class: "buttons section-buttons" }, buttons),
   );
+}
+
+/** @param {string} error */
+function failure(error) {
+  return [h("span", { class: "badge needs-you" }, "failed"), " ", message(error)];
 }
 
 /** `2 d ago · verified, restored in 42 s`. @param {StackBackupSummary} summary */

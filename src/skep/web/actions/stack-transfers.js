@@ -1,0 +1,173 @@
+// The dialogs that back a whole stack up, drill a backup, restore one, and cancel these.
+
+import { ApiError, get, send } from "../core/api.js";
+import { h, patch } from "../core/dom.js";
+import { capitalized } from "../core/format.js";
+import { nameInStack } from "../core/parts.js";
+import { store } from "../core/store.js";
+import { timestamp } from "../core/time.js";
+import { shortId } from "../core/volumes.js";
+import { repositoryField, showDialog } from "./dialog.js";
+import { emptyPlan, outageText, remarksPlan } from "./plan.js";
+import { pathOf } from "./target.js";
+import { nodeChoice, switchesOf } from "./transfer-options.js";
+
+/** @import { SetView, StackBackupsView, StackTransfer, StackTransferPlanView } from "../core/schema.js" */
+/** @import { Proposal } from "./review.js" */
+
+const WORDS = {
+  backup: { verb: "Back up", change: "backed up" },
+  drill: { verb: "Drill", change: "restored into scratch volumes" },
+  restore: { verb: "Restore", change: "restored" },
+};
+
+/** @param {string} stack */
+export function openBackup(stack) {
+  const repository = repositoryField();
+  showDialog(titleOf("backup", stack), {
+    options: [repository],
+    propose: () => propose("backup", stack, { repository: repository.input.value.trim() }),
+  });
+}
+
+/**
+ * A drill or a restore.
+ * @param {"drill" | "restore"} kind
+ * @param {string} stack
+ * @param {string} [service] The ID of the service to which a restore is limited at first.
+ */
+export function openRestore(kind, stack, service = "") {
+  const backup = backupChoice(stack);
+  const scope = scopeChoice(stack, service);
+  const cluster = store.servicesOf(stack)[0]?.cluster;
+  const nodes = [...store.nodes.values()].filter((one) => one.cluster === cluster && one.nodeId);
+  const node = nodeChoice(nodes, "Let skep choose");
+  const repository = repositoryField();
+  const switches = switchesOf(kind);
+  const nodeLabel = kind === "drill" ? "Node (--node)" : "Node for the volumes that have lost theirs (--node)";
+  showDialog(titleOf(kind, stack), {
+    fields: [
+      { input: backup, label: "Backup (--at)" },
+      ...(kind === "restore" ? [{ input: scope, label: "Data" }] : []),
+    ],
+    options: [{ input: node, label: nodeLabel }, repository, ...switches.fields],
+    propose: () =>
+      propose(kind, stack, {
+        setId: backup.value || null,
+        repository: backup.selectedOptions[0]?.dataset.repository ?? repository.input.value.trim(),
+        node: node.value || null,
+        ...(scope.value && { services: [scope.value] }),
+        ...switches.values(),
+      }),
+  });
+}
+
+/** @param {StackTransfer["kind"]} kind @param {string} stack */
+function titleOf(kind, stack) {
+  return `${WORDS[kind].verb} stack ${stack}`;
+}
+
+/** A job reads the repository, so the older backups join the list later. @param {string} stack */
+function backupChoice(stack) {
+  const select = h("select", null);
+  /** @param {HTMLElement[]} options */
+  const offer = (options) => patch(select, h("option", { value: "" }, "The newest data"), options);
+  /** @param {string} text */
+  const note = (text) => h("option", { key: text, disabled: true }, text);
+
+  async function load() {
+    try {
+      const view = /** @type {StackBackupsView} */ (await get(`${pathOf({ kind: "stack", name: stack })}/backups`));
+      const backups = [...view.sets, ...view.dumps].sort((a, b) => b.timeSeconds - a.timeSeconds);
+      offer([...backups.map((one) => backupOption(one, view.dumps.includes(one))), ...view.errors.map(note)]);
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      offer([note(`Cannot list the backups: ${error.message}`)]);
+    }
+  }
+
+  offer([note("Reading the repository…")]);
+  load();
+  return select;
+}
+
+/** @param {SetView} backup @param {boolean} hasOnlyDumps */
+function backupOption({ id, timeSeconds, repository, proof }, hasOnlyDumps) {
+  const facts = [timestamp(timeSeconds), shortId(id), hasOnlyDumps && "only dumps", proof];
+  return h("option", { key: id, value: id, "data-repository": repository }, facts.filter(Boolean).join(" · "));
+}
+
+/** @param {string} stack @param {string} chosen */
+function scopeChoice(stack, chosen) {
+  const options = store.servicesOf(stack).map((service) => {
+    const name = nameInStack(service);
+    return h("option", { value: name, selected: service.id === chosen }, `Only that of ${name}`);
+  });
+  return h("select", null, h("option", { value: "" }, "All of the stack"), options);
+}
+
+/**
+ * @param {StackTransfer["kind"]} kind
+ * @param {string} stack
+ * @param {object} body
+ * @returns {Promise<Proposal>}
+ */
+async function propose(kind, stack, body) {
+  const path = `${pathOf({ kind: "stack", name: stack })}/${kind}`;
+  const view = /** @type {StackTransferPlanView} */ (await send("POST", `${path}/plan`, body));
+  const force = view.losses.length > 0;
+  const { cautions, notes } = remarksPlan(view.remarks);
+  const item = { name: stack, change: WORDS[kind].change, fields: [], effects: [], facts: factsOf(view) };
+  return {
+    plan: {
+      ...emptyPlan(),
+      items: [{ ...item, steps: view.steps }],
+      cautions: [...view.losses.map(capitalized), ...cautions],
+      notes,
+    },
+    label: titleOf(kind, stack),
+    hasChanges: true,
+    nameToType: force ? stack : "",
+    dependsOnCluster: true,
+    run: (why) => send("POST", path, { ...body, ...pinnedBackup(view), force, why }),
+  };
+}
+
+/**
+ * Names the plan's backup, because a newer one may end before the request arrives. No single ID stands for a
+ * combination of several.
+ * @param {StackTransferPlanView} view
+ */
+function pinnedBackup({ kind, setId, parts }) {
+  return kind !== "backup" && setId && !parts.some((part) => part.setId) ? { setId } : {};
+}
+
+/** @param {StackTransferPlanView} view */
+function factsOf({ kind, parts, repository, setId, setSeconds, stops, stopSeconds }) {
+  const data = parts.map(({ volume, service }) => (service ? `a dump of ${service}` : volume));
+  return {
+    Data: data.join(", "),
+    Repository: repository,
+    Backup: kind !== "backup" && setId ? `${shortId(setId)} of ${timestamp(setSeconds)}` : "",
+    Outage: outageText(stops, stopSeconds),
+  };
+}
+
+/** @param {StackTransfer} transfer */
+export function openCancel({ id, kind, stack }) {
+  const path = `${pathOf({ kind: "stack", name: stack })}/transfers/${encodeURIComponent(id)}/cancel`;
+  const effects = [
+    "Its jobs are stopped",
+    kind === "restore" ? "Data that it has saved and replaced is put back" : "",
+    kind === "drill" ? "Its scratch volumes are deleted" : "Services that it has stopped start again",
+  ];
+  showDialog(`Cancel the ${kind} of stack ${stack}`, {
+    back: "Back",
+    propose: async () => ({
+      plan: { ...emptyPlan(), items: [{ name: `${kind} of ${stack}`, change: "cancelled", fields: [], effects }] },
+      label: `Stop the ${kind}`,
+      hasChanges: true,
+      run: (why) => send("POST", path, { why }),
+    }),
+  });
+}
