@@ -17,12 +17,12 @@ from skep.cli.commands import web
 from skep.cli.forward import container_port
 from skep.cli.inputs import host_visits
 from skep.controller.groups.machine_login import READ_OUTPUT, with_login
-from skep.docker import exec as docker_exec
 from skep.docker import node_image
 from skep.installation.hosts import build_watch, engine_socket, link_probe, passphrases, scripts
 from skep.installation.hosts.ssh_host import SshHost
 from skep.model.app_jobs import AppRole
 from skep.model.databases.databases import KNOWN_RECIPES, SERVERS
+from skep.model.docker import exec as docker_exec
 from skep.model.hosts.firewall import FirewallTable
 from skep.model.hosts.hosts import Install
 from skep.model.installation.installation import Setup, Stamp, StoreKind

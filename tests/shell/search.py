@@ -29,7 +29,7 @@ _TRIPLE_QUOTES = re.compile(rb"[a-z]*(\"{3}|'{3})")
 class Suspect:
     """A string that may be shell code.
 
-    owner: its file, and the constant or function that has it, as in `docker/exec.py:_HANG_UP`.
+    owner: its file, and the constant or function that has it, as in `model/docker/exec.py:_HANG_UP`.
     pieces: its text, without the fields of an f-string.
     """
 

@@ -201,5 +201,6 @@ class ControlPlane:
         for kind, pool in pools.items():
             supervisor.start(f"{kind}s", pool.run)
         supervisor.start("event streams", partial(watch.run, world.watched, pools[Kind.GROUP].wake_all))
+        supervisor.spawn("interrupted terminals", self.exec.hang_up_interrupted)
         if options.host:
             supervisor.start("late calls", self._features.objects.late_calls.run)

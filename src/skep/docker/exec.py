@@ -11,7 +11,17 @@ import msgspec
 from skep.docker.connection import Connection, Lane
 from skep.docker.logs import FRAME_HEADER
 from skep.docker.raw_stream import RawStream
-from skep.model.docker.exec import CANNOT_RUN, KILLED, NOT_FOUND, STDERR, STDOUT, ExecRequest, ExecResult
+from skep.model.docker.exec import (
+    CANNOT_RUN,
+    KILLED,
+    MARK,
+    NOT_FOUND,
+    STDERR,
+    STDOUT,
+    ExecRequest,
+    ExecResult,
+    hang_up_request,
+)
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.json import JsonObject
 
@@ -27,26 +37,6 @@ LAST_OUTPUT_BYTES = 4 * 1024 * 1024
 
 HANG_UP_S = 10.0
 """The timeout for a hang-up. Its client may be waiting for an error, which is often that the node is gone."""
-
-MARK = "SKEP_SESSION"
-"""A variable that identifies a command in its container, where the engine's PID means nothing."""
-
-_HANG_UP = """
-for process in /proc/[0-9]*; do
-  pid=${process#/proc/}
-  read -r stat <$process/stat || continue
-  stat=${stat##*) ? }
-  [ "${stat%% *}" = 0 ] || [ $pid = "$2" ] || continue
-  while read -r line || [ -n "$line" ]; do
-    case $line in *"$1"*) kill -HUP -$pid; kill -CONT -$pid; exit;; esac
-  done <$process/environ
-done
-"""
-"""Signals the process group of the command with the mark $1. The Engine API has no call for that.
-
-Descendants inherit the mark, and must survive under nohup or tmux. The command itself has no parent in the container,
-or has the engine's PID $2 if the container shares the host's processes. `read` drops the NULs between variables.
-"""
 
 _NOT_FOUND_TEXTS = ("executable file not found", ": stat ")
 _STOPPED = ExecResult(KILLED, "the container stopped")
@@ -71,7 +61,7 @@ class _Container(msgspec.Struct, rename="pascal"):
 @asynccontextmanager
 async def run_exec(http: Connection, container: str, request: ExecRequest) -> AsyncIterator["DockerProcess"]:
     """Start the command. Leaving the block disconnects from it, and stops it only if its input is unfinished."""
-    mark = f"{MARK}={secrets.token_hex(8)}" if request.tty or request.stdin else ""
+    mark = f"{MARK}={request.session or secrets.token_hex(8)}" if request.tty or request.stdin else ""
     what = f"exec in container {container[:12]}"
     has_size = request.tty and request.rows and request.columns
     terminal: JsonObject = {"Tty": request.tty, "ConsoleSize": [request.rows, request.columns] if has_size else None}
@@ -245,7 +235,7 @@ class DockerProcess:
             async with asyncio.timeout(HANG_UP_S):
                 state = await self._inspect() if self._tty or self.has_unfinished_input else None
                 if state and state.running:
-                    request = ExecRequest(("sh", "-c", _HANG_UP, "sh", self._mark, str(state.pid)), user=self._user)
+                    request = hang_up_request(self._mark, state.pid, self._user)
                     async with run_exec(self._http, self._container, request) as signalling:
                         while await signalling.read():
                             pass

@@ -12,7 +12,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
-from skep.docker.exec import MARK
+from skep.model.docker.exec import MARK
 from tests.e2e.data.test_backup_guide import FOUND
 from tests.e2e.guides import commands
 from tests.e2e.proxied import ProxiedSkep

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
@@ -10,10 +11,12 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.operations.exec_sessions import LEFT_RUNNING, SESSIONS_MAX
 from skep.controller.operations.node_engines import NoNodeEndpointError
 from skep.model.docker.engine import StaticCluster
-from skep.model.docker.exec import ExecRequest, ExecTarget
+from skep.model.docker.exec import MARK, ExecRequest, ExecTarget, hang_up_request
 from skep.model.errors import DisconnectedError, NotFoundError, RefusedError, RejectedError, UnavailableError
 from skep.model.spec import Key
 from skep.ports import Attach, Process
+from tests.fakes.process import EchoProcess
+from tests.sim.container_hosts import AloneEngine
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
 
@@ -128,5 +131,26 @@ def test_sessions_above_the_limit_are_refused_until_one_ends() -> None:
         results = await asyncio.gather(*sessions, return_exceptions=True)
         assert ["limit" in str(result) for result in results if isinstance(result, Exception)] == [True]
         assert (await core.exec.run("db", REQUEST, "ann", attach(0))).code == 3
+
+    on_clusters(body)
+
+
+def test_the_next_leader_hangs_up_the_terminals_of_the_last_one() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        requests: list[ExecRequest] = []
+
+        def record(engine: object, container: str, request: ExecRequest) -> EchoProcess:
+            requests.append(request)
+            return EchoProcess(request)
+
+        async def take_over(target: ExecTarget, process: Process) -> None:
+            core.exec.end_interrupted()
+            await core.exec.hang_up_interrupted()
+
+        with patch.object(AloneEngine, "exec", record):
+            for tty in (False, True):
+                await core.exec.run("db", replace(REQUEST, tty=tty), "ann", take_over)
+        _, terminal, hang_up = requests
+        assert hang_up == hang_up_request(f"{MARK}={terminal.session}")
 
     on_clusters(body)

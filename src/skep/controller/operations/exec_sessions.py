@@ -3,21 +3,28 @@
 The events never contain the command, its environment or an engine's message about them, because they may hold secrets.
 """
 
+import asyncio
 import random
+from dataclasses import replace
 
 from skep.controller.operations.node_engines import NodeEngines, NoNodeEndpointError, Replica, Replicas
 from skep.controller.state.events import EventLog
 from skep.controller.status.replica_views import short_duration
-from skep.model.docker.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.docker.exec import MARK, ExecRequest, ExecResult, ExecTarget, hang_up_request
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.phrases import EXEC_TITLE, exec_session, exec_started, title_of_started
 from skep.model.spec import Key
 from skep.ports import Attach, Clock, Process, RunsCommands, can
+from skep.system.logs import log
 
 STARTED = "ExecStarted"
 ENDED = "ExecEnded"
 
 LEFT_RUNNING = "; the command may still be running"
+
+HANG_UP_WAITS_S = (0.0, 5.0, 30.0)
+"""The pauses before a new leader's tries to hang up a terminal. It may not reach the node at once."""
+HANG_UP_S = 10.0
 
 SESSIONS_MAX = 128
 """The most open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
@@ -38,6 +45,8 @@ class ExecSessions:
         self._clock = clock
         self._rng = rng
         self._open = 0
+        self._abandoned: dict[str, str] = {}
+        """The replicas of the terminals that the previous leader has left, by session."""
 
     def end_interrupted(self) -> None:
         """Record the end of the sessions that were open when the previous server was killed."""
@@ -47,6 +56,29 @@ class ExecSessions:
             if event.reason == STARTED and exec_session(event.message) not in ended:
                 title = title_of_started(event.message)
                 self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly{LEFT_RUNNING}")
+                if event.message == exec_started(title, tty=True):
+                    self._abandoned[exec_session(title)] = EXEC_TITLE.read(title)["replica"]
+
+    async def hang_up_interrupted(self) -> None:
+        """Hang up the terminals that `end_interrupted` has found. A leader whose term has ended may not do that."""
+        for wait_s in HANG_UP_WAITS_S:
+            if self._abandoned:
+                await self._clock.sleep(wait_s)
+            for session, replica in list(self._abandoned.items()):
+                try:
+                    await self._hang_up(session, replica)
+                    del self._abandoned[session]
+                except (SkepError, TimeoutError) as error:
+                    log.info("cannot hang up an interrupted terminal", replica=replica, error=str(error))
+        self._abandoned.clear()
+
+    async def _hang_up(self, session: str, name: str) -> None:
+        async with asyncio.timeout(HANG_UP_S):
+            replica, engine = await self._choose(name)
+            async with engine.exec(replica.container, hang_up_request(f"{MARK}={session}")) as signalling:
+                while await signalling.read():
+                    pass
+        log.info("hung up an interrupted terminal", replica=name, session=session)
 
     async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
         """Run a command in a running replica of that name. `attach` relays its input and output until the end."""
@@ -63,7 +95,7 @@ class ExecSessions:
         try:
             self._events.report(key, STARTED, exec_started(title, tty=request.tty))
             await self._events.flush()
-            async with engine.exec(replica.container, request) as process:
+            async with engine.exec(replica.container, replace(request, session=session)) as process:
                 unfinished = process
                 await attach(ExecTarget(replica.name, replica.node_name, replica.container), process)
                 result = await process.result()
