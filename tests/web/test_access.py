@@ -126,6 +126,20 @@ def test_skep_open_signs_in_and_rotation_signs_out(
     expect(page.locator(OVERVIEW)).to_be_visible()
 
 
+def test_a_viewers_link_leaves_an_admins_other_tabs_alone(page: Page, site: Site) -> None:
+    site.open(page, "#/service/web")
+    other = page.context.new_page()
+    site.open(other, role=Role.VIEWER)
+    other.reload()
+    expect(other.locator("#session")).to_contain_text("(viewer)")
+    page.get_by_role("button", name="Shell of web.2").click()
+    expect(page.locator(".console")).to_contain_text("Connected to web.2")
+    expect(page.locator("#session")).to_contain_text("(admin)")
+
+    other.goto(site.link())
+    expect(other.locator("#session")).to_contain_text("(admin)")
+
+
 @contextmanager
 def page_with_certificate(browser: Browser, home: Path, ca: Path, pkcs12: Path, password: str) -> Iterator[Page]:
     """Use Chromium's own certificate store. Playwright's option for client certificates would use a proxy instead."""

@@ -177,13 +177,13 @@ def test_a_machine_keeps_its_problem_and_place_with_a_new_id(open_overview: Open
 
 
 def test_an_open_tab_follows_a_new_key_and_an_upgrade(open_overview: Open) -> None:
-    page, site = open_overview(SMALL)
+    page, site = open_overview(SMALL, "viewer")
+    expect(page.locator("main").get_by_role("button")).to_have_count(0)
+    other = page.context.new_page()
+    other.goto(site.link().replace("#", "#/?") + "&a=1")
+    expect(page.locator("#session")).to_contain_text("(admin)")
     page.get_by_role("button", name="Roll back…").press("j")
     expect(page.locator(".problem .row").nth(1)).to_be_focused()
-    other = page.context.new_page()
-    other.goto(site.link("viewer").replace("#", "#/?") + "&a=1")
-    expect(page.locator("#session")).to_contain_text("(viewer)")
-    expect(page.locator("main").get_by_role("button")).to_have_count(0)
     assert other.url.endswith("/#/?a=1")
 
     site.upgrade(healthy(), [replace(one, message="renumbered") for one in EVENTS])

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Dialog, Locator, Page, expect
 
 from tests.e2e.waiting import eventually
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
@@ -109,8 +109,34 @@ def test_a_session_starts_on_request_and_says_how_it_ended(
     expect(status(page)).to_contain_text("has no replica web.9")
     page.get_by_role("button", name="Shell of web.2").click()
     last = Shell(page, site, "web.2")
+    page.once("dialog", lambda question: question.accept())
     page.get_by_role("link", name="skep: overview").click()
     eventually(lambda: last.process.ended is None, False)
+
+
+def test_a_stray_key_ends_no_shell_without_a_question(page: Page, site: Site) -> None:
+    questions: list[str] = []
+
+    def decline(question: Dialog) -> None:
+        questions.append(question.message)
+        question.dismiss()
+
+    shell = open_shell(page, site)
+    address, find = page.url, page.locator("#find")
+    page.keyboard.press("Shift+Escape")
+    page.on("dialog", decline)
+    for leave in (lambda: page.keyboard.press("Escape"), lambda: find.press("w")):
+        with page.expect_event("dialog"):
+            leave()
+        expect(page).to_have_url(address)
+        expect(find).to_have_value("")
+    assert questions == ["Leave this screen? That ends the shell in web.2, and its unsaved work is lost."] * 2
+    assert shell.process.ended is None
+
+    page.get_by_role("button", name="Disconnect").click()
+    page.get_by_role("link", name="skep: overview").click()
+    expect(page.locator("main.screen-overview")).to_be_visible()
+    assert len(questions) == 2
 
 
 def test_keys_and_the_clipboard_reach_the_program(page: Page, site: Site) -> None:
@@ -149,7 +175,7 @@ def test_keys_and_the_clipboard_reach_the_program(page: Page, site: Site) -> Non
     page.keyboard.press("Shift+Escape")
     expect(page.get_by_role("button", name="Disconnect")).to_be_focused()
     page.keyboard.press("Enter")
-    expect(status(page)).to_contain_text("Disconnected")
+    expect(status(page)).to_have_text("Disconnected from web.2.")
     shell.expect_input("")
 
 

@@ -9,7 +9,7 @@ import { startInput } from "./core/input.js";
 import { emptyState } from "./core/parts.js";
 import { startRouter } from "./core/router.js";
 import { startServers } from "./core/servers.js";
-import { load, onSaved, save } from "./core/storage.js";
+import { forgetForTab, load, onSaved, save, saveForTab } from "./core/storage.js";
 import { store } from "./core/store.js";
 import { startClock } from "./core/time.js";
 
@@ -66,20 +66,32 @@ function takeKeyFromLink() {
   return key;
 }
 
-/** Save the key of a link. An outdated link does not replace a working key. @param {string} key */
+/**
+ * Save the key of a link. An outdated link does not replace a working key. Beside an admin's key, that of a viewer holds
+ * only for this tab.
+ * @param {string} key
+ */
 async function saveKey(key) {
-  const saved = load("key");
-  if (!saved || saved === key || (await isAccepted(key)) || !(await isAccepted(saved))) save("key", key);
+  const role = await roleOf(key);
+  if (!role && (await savedRole())) return;
+  forgetForTab("key");
+  const sharedRole = role === "admin" ? null : await savedRole();
+  if (role === "viewer" && sharedRole === "admin") saveForTab("key", key);
+  else if (role || !sharedRole) save("key", key);
 }
 
-/** @param {string} key */
-async function isAccepted(key) {
+async function savedRole() {
+  return load("key") ? roleOf(load("key")) : null;
+}
+
+/** Null if the server refuses the key. @param {string} key */
+async function roleOf(key) {
   try {
-    await request("/v1/session", {}, key);
-    return true;
+    const response = await request("/v1/session", {}, key);
+    return /** @type {Session} */ (await orUnreachable(response.json())).role;
   } catch (error) {
     if (!(error instanceof ApiError) || error.isTemporary) throw error;
-    return false;
+    return null;
   }
 }
 
@@ -116,6 +128,7 @@ function showError(error) {
     h("p", null, "Run this command on the host of the server, and open the link that it prints:"),
     h("pre", null, command),
   );
+  forgetForTab("key");
   onSaved("key", () => location.reload());
 }
 

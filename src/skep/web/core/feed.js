@@ -184,7 +184,7 @@ export class Feed {
     }
   }
 
-  /** All tabs share one key, so a link that is opened in another tab can change this tab's role. */
+  /** Tabs share their key, so an admin's link that is opened in another tab can change this tab's role. */
   async #fetchSession() {
     try {
       store.setSession(/** @type {Session} */ (await get("/v1/session")));

@@ -9,13 +9,15 @@ import { byId } from "./dom.js";
 /** @type {Record<string, string>} */
 const SCREEN_OF_KIND = { workload: "service", node: "machine" };
 
-/** Dispatches `breadcrumbs` when they change. */
+/** Dispatches `breadcrumbs` when they change, and `stay` when the user has declined to leave a screen. */
 export const routerEvents = new EventTarget();
 /** @type {Breadcrumb[]} */
 export let breadcrumbs = [];
 
 /** @type {Set<() => void>} */
 const queryListeners = new Set();
+/** @type {Set<string>} The questions that the user must confirm to leave the screen. */
+const leavingQuestions = new Set();
 /** @type {{path: string, position: Position}[]} The screens that led to the current one. */
 const trail = [];
 /** @type {string | null} */
@@ -58,6 +60,13 @@ export function onQueryChange(listener, signal) {
   signal.addEventListener("abort", () => queryListeners.delete(listener));
 }
 
+/** Ask before another screen is shown, until the signal aborts. @param {string} question @param {AbortSignal} signal */
+export function askBeforeLeaving(question, signal) {
+  leavingQuestions.add(question);
+  signal.addEventListener("abort", () => leavingQuestions.delete(question));
+  addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
+}
+
 /** @param {Breadcrumb[]} items The last one is also the title of the tab. */
 export function setBreadcrumbs(items) {
   breadcrumbs = items;
@@ -68,8 +77,20 @@ export function setBreadcrumbs(items) {
 export function startRouter(loadScreen, signal) {
   history.scrollRestoration = "manual";
   signal.addEventListener("abort", () => visit.abort());
-  addEventListener("hashchange", () => navigate(loadScreen, signal), { signal });
+  addEventListener("hashchange", ({ oldURL }) => (mayLeave() ? navigate(loadScreen, signal) : stay(oldURL)), {
+    signal,
+  });
   return navigate(loadScreen, signal);
+}
+
+function mayLeave() {
+  return currentPath() === shownPath || [...leavingQuestions].every((question) => confirm(question));
+}
+
+/** @param {string} address That of the screen that is still shown. */
+function stay(address) {
+  history.replaceState(null, "", address);
+  routerEvents.dispatchEvent(new Event("stay"));
 }
 
 /** @param {(name: string) => Promise<Screen>} loadScreen @param {AbortSignal} signal */

@@ -1,4 +1,4 @@
-// Values that outlast the tab. If the browser blocks its storage, they last until the page is reloaded.
+// Values that outlast the tab, or only its reloads. If the browser blocks its storage, they last until the page is reloaded.
 
 /** @type {Map<string, string>} */
 const unsaved = new Map();
@@ -6,7 +6,7 @@ const unsaved = new Map();
 /** @param {string} name */
 export function load(name) {
   try {
-    return unsaved.get(name) ?? localStorage.getItem(`skep.${name}`) ?? "";
+    return unsaved.get(name) ?? sessionStorage.getItem(`skep.${name}`) ?? localStorage.getItem(`skep.${name}`) ?? "";
   } catch {
     return "";
   }
@@ -18,6 +18,24 @@ export function save(name, value) {
     localStorage.setItem(`skep.${name}`, value);
   } catch {
     unsaved.set(name, value);
+  }
+}
+
+/** Save a value that hides the shared one in this tab only. @param {string} name @param {string} value */
+export function saveForTab(name, value) {
+  try {
+    sessionStorage.setItem(`skep.${name}`, value);
+  } catch {
+    unsaved.set(name, value);
+  }
+}
+
+/** Return to the value that all tabs share. @param {string} name */
+export function forgetForTab(name) {
+  try {
+    sessionStorage.removeItem(`skep.${name}`);
+  } catch {
+    unsaved.delete(name);
   }
 }
 

@@ -3,6 +3,7 @@
 import { socket } from "../../core/api.js";
 import { h } from "../../core/dom.js";
 import { capitalized } from "../../core/format.js";
+import { askBeforeLeaving } from "../../core/router.js";
 import { Emulator } from "./emulator.js";
 import { Keyboard } from "./keyboard.js";
 import { TerminalView } from "./view.js";
@@ -48,8 +49,8 @@ export class ShellSession {
     this.#socket.addEventListener("open", () => this.#start(), { signal });
     this.#socket.addEventListener("message", ({ data }) => this.#receive(data), { signal });
     this.#socket.addEventListener("close", ({ code }) => this.end(this.#lossOf(code)), { signal });
-    // Ctrl+W deletes a word in a shell, but browsers close the tab.
-    addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
+    // Keys of a shell mean something else outside it: Esc goes back, and Ctrl+W closes the tab.
+    askBeforeLeaving(`Leave this screen? That ends the shell in ${replica}, and its unsaved work is lost.`, signal);
   }
 
   get hasEnded() {

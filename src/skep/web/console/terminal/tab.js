@@ -90,7 +90,7 @@ export class TerminalTab {
   }
 
   #end() {
-    this.#live?.end(`Disconnected. Programs may still be running in ${this.#live.replica}.`);
+    this.#live?.end(`Disconnected from ${this.#live.replica}.`);
   }
 
   /** The status takes the focus: keys that were meant for the shell must trigger nothing. @param {string} outcome */
