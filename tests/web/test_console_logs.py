@@ -12,6 +12,7 @@ from tests.sim.controller import workload
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
 from tests.web.engines import FIRST_LINE
 from tests.web.site import WEB, Site
+from tests.web.test_actions import confirm, plan_of
 
 pytestmark = pytest.mark.slow
 
@@ -54,11 +55,36 @@ def test_earlier_lines_are_searched_on_the_server(page: Page, site: Site) -> Non
     page.get_by_role("searchbox", name="Filter the log").fill("old TRACEBACK")
     expect(texts(page)).to_have_text([])
     with page.expect_request(re.compile(r"since=1&grep=old\+traceback")):
-        page.get_by_role("checkbox", name="Earlier lines").check()
+        page.get_by_role("checkbox", name="Search all kept lines").check()
     expect(texts(page)).to_have_text(["An old Traceback"])
     page.get_by_role("searchbox", name="Filter the log").fill("line 77")
     expect(texts(page)).to_have_text(["line 77", *numbered(770, 780)])
     assert_accessible(page)
+
+
+def test_earlier_lines_are_loaded_above_the_first_one(page: Page, site: Site) -> None:
+    site.log("shop_db.1", *numbered(0, 1100))
+    site.open(page, "#/service/shop_db?logs=")
+    expect(texts(page).last).to_have_text("line 1099")
+    earlier = page.get_by_role("button", name="Load earlier lines")
+    earlier.dispatch_event("click")
+    expect(page.get_by_text("line 99", exact=True)).to_be_in_viewport()
+    expect(texts(page).first).to_have_text(FIRST_LINE)
+    expect(earlier).to_be_hidden()
+
+
+def test_a_line_has_its_host_its_date_after_midnight_and_all_its_text(page: Page, site: Site) -> None:
+    site.log("shop_db.1", "before \x1b]stray and after")
+    site.open(page, "#/service/shop_db")
+    source = f"shop_db.1 on {site.node_of('shop_db.1').name}"
+    expect(page.locator(".log-line").last).to_have_text(re.compile(rf"{source} before \]stray and after$"))
+    stamps = """async () => {
+        const {logRow} = await import("/web/console/logs/row.js");
+        (await import("/web/core/time.js")).setClock(Date.parse("2027-01-06T00:05:00Z") / 1000);
+        const row = (time) => logRow({time, replica: "", node: "", stream: "stdout", text: ""});
+        return ["2027-01-05T23:59:00Z", "2027-01-06T00:01:00Z"].map((time) => row(time).firstChild.textContent);
+    }"""
+    assert page.evaluate(stamps) == ["2027-01-05 23:59:00", "00:01:00"]
 
 
 def test_logs_are_merged_coloured_and_filtered(page: Page, site: Site) -> None:
@@ -72,7 +98,7 @@ def test_logs_are_merged_coloured_and_filtered(page: Page, site: Site) -> None:
     search.fill("warn")
     expect(texts(page)).to_have_text(["WARN <b>slow</b> query", "warn: disk full"])
     expect(page.get_by_text("WA", exact=True)).to_have_css("color", "rgb(135, 80, 0)")
-    expect(page.locator(".log-line.stderr")).to_have_text([re.compile(r"\d\d:\d\d:\d\d web.2 stderr warn")])
+    expect(page.locator(".log-line.stderr")).to_have_text([re.compile(r"\d\d:\d\d:\d\d web.2 on \S+ stderr warn")])
     assert not page.locator(":is([aria-live], [role=log], [role=status]) .log-line").count()
     assert_accessible(page)
     for words in ("WARN web.2", "stderr"):
@@ -216,3 +242,22 @@ def test_a_late_refusal_does_not_hide_a_replica_that_has_started_since(
     held[0].fulfill(status=404, json={"error": "workload/web has no replica web.4", "reason": "NotFound"})
     expect(texts(page)).to_have_text([FIRST_LINE])
     expect(page.locator(".console-status")).to_be_empty()
+
+
+def test_a_hidden_log_starts_afresh_after_a_stop_to_get_the_saved_lines(page: Page, site: Site) -> None:
+    site.open(page, "#/service/shop_db")
+    expect(texts(page)).to_have_text([FIRST_LINE])
+    page.get_by_role("tab", name="Terminal").click()
+    confirm(plan_of(page, "Stop…", "1 replica to stop"), "Stop shop_db")
+    expect(page.locator("h1")).to_have_text("shop_db stopped")
+    with page.expect_request("**/logs?*") as request:
+        page.get_by_role("tab", name="Logs").click()
+    assert "last-event-id" not in request.value.headers
+
+
+def test_a_slow_log_does_not_look_empty(page: Page, site: Site) -> None:
+    sources = 'event: sources\ndata: [{"replica": "web.1", "node": "", "id": ""}]\n\n'
+    page.route("**/logs?*", lambda route: route.fulfill(body=sources, content_type="text/event-stream"))
+    site.open(page, "#/service/web")
+    expect(page.locator(".console-status")).to_contain_text("Trying again")
+    expect(page.locator(".log-note")).to_have_text("Loading…")

@@ -115,13 +115,16 @@ function output(run, path, onProgress, signal) {
   const outage = h("p", { class: "console-status" });
   const ended = new AbortController();
   let lastEventId = "";
-  list.setNotes({ empty: "No output yet." });
+  list.setNotes({ empty: "Loading…" });
 
   /** @param {StreamEvent} event */
   function onEvent({ type, id, data }) {
     lastEventId = id || lastEventId;
     if (type === "lines") add(/** @type {LogLine[]} */ (data));
     if (type === "warning") warnings.append(h("p", null, capitalized(/** @type {{message: string}} */ (data).message)));
+    if (type === "lines" || (type === "sources" && !(/** @type {unknown[]} */ (data).length))) {
+      list.setNotes({ empty: "No output yet." });
+    }
     if (type === "sources" || type === "end") onProgress();
     if (type === "end") end("No output.");
   }

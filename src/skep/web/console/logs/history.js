@@ -8,9 +8,12 @@ import { PLAIN, restyled } from "../text-style.js";
 /** @typedef {{time: string, replica: string, node: string, stream: "stdout" | "stderr", text: string}} LogLine */
 /** @typedef {LogLine & {number: number}} NumberedLine */
 
-const LINES_KEPT = 20_000;
+export const LINES_KEPT = 20_000;
 const CHARACTERS_KEPT = 8_000_000;
 const CONTROL = /\p{Cc}/u;
+/** The start of a string such as a window title, without its end. A terminal would skip the rest of the line. */
+// biome-ignore lint/suspicious/noControlCharactersInRegex: escape sequences consist of them
+const UNENDED_STRING = /\x1b(?=[\]PX^_](?![^\x07\x1b]*(?:\x07|\x1b\\)))/g;
 
 export class LogHistory {
   /** @type {NumberedLine[]} */
@@ -62,11 +65,11 @@ export class LogHistory {
   }
 
   /** @param {LogLine} line */
-  #matches({ replica, stream, text }) {
+  #matches({ replica, node, stream, text }) {
     if (!this.isFiltered) return true;
     const visible = styledRuns(text).map((run) => run.text);
     const content = `${replica} ${visible.join("")}`.toLowerCase();
-    return this.#words.every((word) => word === stream || content.includes(word));
+    return this.#words.every((word) => word === stream || word === node.toLowerCase() || content.includes(word));
   }
 }
 
@@ -95,6 +98,6 @@ export function styledRuns(line) {
       if (style.concealed) style = { ...style, concealed: false };
     },
   });
-  parser.write(line);
+  parser.write(line.replace(UNENDED_STRING, ""));
   return runs;
 }

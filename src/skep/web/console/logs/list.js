@@ -2,7 +2,7 @@
 
 import { h } from "../../core/dom.js";
 import { LogHistory } from "./history.js";
-import { logRow } from "./row.js";
+import { logRow, sourceText } from "./row.js";
 
 /** @import { LogLine, NumberedLine } from './history.js' */
 
@@ -24,20 +24,30 @@ export class LogList {
   #timer = 0;
   #sourceWidth = 0;
   #notes = { start: "", empty: "" };
+  /** The time of the line to show once it has arrived, in place of the newest one. */
+  #anchorTime = "";
 
   #note = h("p", { class: "log-note" });
+  #earlier = h("button", { type: "button", class: "plain log-earlier", hidden: true }, "Load earlier lines");
   #rows = h("div", null);
   #scroller = h(
     "div",
     { class: "console-box log-lines", role: "region", "aria-label": "Log lines", tabindex: 0 },
     this.#note,
+    this.#earlier,
     this.#rows,
   );
   #resume = h("button", { type: "button", class: "log-resume", hidden: true, onclick: () => this.#jumpToEnd() });
   element = h("div", { class: "log-list" }, this.#scroller, this.#resume);
 
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
+  /** @param {AbortSignal} signal @param {() => void} [loadEarlier] Must clear the list, and add its lines again. */
+  constructor(signal, loadEarlier) {
+    this.#earlier.addEventListener("click", () => {
+      const oldest = this.#history.lines[0]?.time ?? "";
+      this.focus();
+      loadEarlier?.();
+      this.#anchorTime = oldest;
+    });
     const options = { signal, passive: true };
     /** @param {boolean} isPressed */
     const press = (isPressed) => () => {
@@ -61,7 +71,13 @@ export class LogList {
   clear() {
     this.#history = new LogHistory();
     this.#sourceWidth = 0;
+    this.#anchorTime = "";
     this.setFilter(this.#filter);
+  }
+
+  /** @param {boolean} hasEarlier Whether the log may have lines before the first one. */
+  offerEarlier(hasEarlier) {
+    this.#earlier.hidden = !hasEarlier;
   }
 
   /** @param {{start?: string, empty?: string}} notes The texts above the first line, and in place of any lines. */
@@ -109,6 +125,7 @@ export class LogList {
   #draw() {
     if (!this.#scroller.clientHeight) return;
     this.#noticeScrollUp();
+    if (this.#anchorTime) this.#showAnchor();
     const isMoving = this.#isFollowing && !this.#isPressed && !this.#isSelecting;
     if (isMoving) this.#showNewest();
     this.#drawNote();
@@ -137,6 +154,19 @@ export class LogList {
     }
     this.#append(matching.slice(start));
     this.#remove(0, this.#shown.length - PAGE_LINES);
+  }
+
+  #showAnchor() {
+    const { matching } = this.#history;
+    const index = matching.findIndex(({ time }) => time >= this.#anchorTime);
+    if (index < 0) return;
+    const start = Math.max(0, index - PAGE_LINES);
+    this.#remove(0, this.#shown.length);
+    const row = this.#append(matching.slice(start, index + PAGE_LINES))[index - start];
+    const offset = row.getBoundingClientRect().top - this.#scroller.getBoundingClientRect().top;
+    this.#scrollTo(this.#scroller.scrollTop + offset - this.#scroller.clientHeight / 2);
+    this.#isFollowing = false;
+    this.#anchorTime = "";
   }
 
   #jumpToEnd() {
@@ -206,7 +236,7 @@ export class LogList {
 
   /** @param {NumberedLine[]} lines */
   #rowsOf(lines) {
-    this.#sourceWidth = Math.max(this.#sourceWidth, ...lines.map((line) => line.replica.length));
+    this.#sourceWidth = Math.max(this.#sourceWidth, ...lines.map((line) => sourceText(line).length));
     this.#rows.style.setProperty("--source-width", `${this.#sourceWidth}ch`);
     return lines.map(logRow);
   }

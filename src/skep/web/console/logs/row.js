@@ -9,13 +9,17 @@ import { styledRuns } from "./history.js";
 
 /** A line can have 1 MiB, which takes long to lay out. The rest is shown on request. */
 const CHARACTERS_SHOWN = 2000;
-/** An older line has its date too. */
-const DATED_S = 12 * 3600;
 
-/** @param {LogLine} line */
-export function logRow({ time, replica, node, stream, text }) {
+/** `web.1 on host1`. @param {LogLine} line */
+export function sourceText({ replica, node }) {
+  return node ? `${replica} on ${node}` : replica;
+}
+
+/** A line of another day has its date too. @param {LogLine} line */
+export function logRow(line) {
+  const { time, stream, text } = line;
   const seconds = Date.parse(`${time.slice(0, 19)}Z`) / 1000;
-  const isOld = now() - seconds > DATED_S;
+  const isOld = timestamp(seconds).slice(0, 10) !== timestamp(now()).slice(0, 10);
   const content = h("span", { class: "log-text" }, coloured(text.slice(0, CHARACTERS_SHOWN)));
   if (text.length > CHARACTERS_SHOWN) {
     const onclick = () => content.replaceChildren(h("span", null, coloured(text)));
@@ -27,7 +31,7 @@ export function logRow({ time, replica, node, stream, text }) {
     { class: `log-line ${stream}` },
     h("time", { title: timestamp(seconds) + time.slice(19, 23) }, isOld ? timestamp(seconds) : clock(seconds)),
     " ",
-    h("span", { class: "log-source", title: node && `${replica} on ${node}, ${stream}` }, replica),
+    h("span", { class: "log-source", title: stream }, sourceText(line)),
     " ",
     stream === "stderr" && h("span", { class: "sr-only" }, "stderr "),
     content,

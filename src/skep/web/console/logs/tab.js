@@ -6,6 +6,7 @@ import { capitalized, sum } from "../../core/format.js";
 import { store } from "../../core/store.js";
 import { clock, now } from "../../core/time.js";
 import { ReplicaChoice } from "../replica-choice.js";
+import { LINES_KEPT } from "./history.js";
 import { LogList } from "./list.js";
 
 /** @import { StreamEvent } from '../../core/api.js' */
@@ -15,6 +16,8 @@ import { LogList } from "./list.js";
 /** The stream starts with about this many lines, which its containers share. */
 const TAIL_LINES = 2000;
 const TAIL_LINES_EACH = { least: 10, most: 1000 };
+/** Each request for earlier lines multiplies the tail by this. */
+const TAIL_FACTOR = 4;
 const WARNINGS_KEPT = 20;
 /** A search of the kept lines begins once the user has not typed for this long. */
 const SEARCH_DELAY_MS = 400;
@@ -29,6 +32,11 @@ export class LogsTab {
   /** The request without its tail. Undefined before the first, and empty if there is no replica to read. */
   #request = /** @type {string | undefined} */ (undefined);
   #tail = 0;
+  /** @type {Map<string, number>} The number of lines that have arrived, by replica. */
+  #counts = new Map();
+  #isReading = false;
+  /** The text for a log without lines. It is true only once the first lines would have arrived. */
+  #emptyText = "";
   #lastEventId = "";
   #hasStopped = false;
   /** Whether a service has changed since the request was sent. A refusal may then be out of date when it arrives. */
@@ -58,14 +66,14 @@ export class LogsTab {
   constructor(subject, onChoice, signal) {
     this.#subject = subject;
     this.#signal = signal;
-    this.#list = new LogList(signal);
+    this.#list = new LogList(signal, () => this.#restart(Math.min(this.#tail * TAIL_FACTOR, this.#tailMax())));
     /** @param {boolean} isByUser */
     const onChange = (isByUser) => {
       if (isByUser) onChoice(this.replica);
       this.#select();
     };
     this.#choice = new ReplicaChoice(subject, "logs", onChange, signal);
-    const earlier = h("label", { class: "console-check" }, this.#earlier, "Earlier lines");
+    const earlier = h("label", { class: "console-check" }, this.#earlier, "Search all kept lines");
     const legend = h("span", { class: "log-legend wide-only", "aria-hidden": true }, "stderr");
     const controls = [this.#choice.element, this.#filter, earlier, this.#failedLabel, legend];
     const tools = h("div", { class: "console-tools" }, controls);
@@ -73,9 +81,11 @@ export class LogsTab {
     // A replica without a container has no log yet, and a deleted service may return.
     store.subscribe(({ all, services }) => {
       if (this.#failed.checked) return;
-      if (!this.#services().some((id) => store.services.has(id) && (all || services.has(id)))) return;
+      const changed = this.#services().filter((id) => store.services.has(id) && (all || services.has(id)));
+      if (!changed.length) return;
       this.#hasChanged = true;
-      if (this.#hasStopped) this.#connect();
+      if (this.#missesSavedLines(changed)) this.#restart(this.#tail);
+      else if (this.#hasStopped) this.#connect();
     }, signal);
   }
 
@@ -128,9 +138,32 @@ export class LogsTab {
     return true;
   }
 
-  #restart() {
+  /**
+   * A stop deletes a service's logs, and only a new stream has the lines that skep has saved of them. A stream that was
+   * open and whole has shown those already.
+   * @param {string[]} services
+   */
+  #missesSavedLines(services) {
+    const hasGap = this.#lastEventId !== "" && (!this.#isReading || this.#warnings.size > 0);
+    return hasGap && services.some((id) => store.services.get(id)?.ready === 0);
+  }
+
+  #firstTail() {
     const share = Math.floor(TAIL_LINES / (this.#failed.checked ? 1 : this.#replicaCount()));
-    this.#tail = Math.max(TAIL_LINES_EACH.least, Math.min(TAIL_LINES_EACH.most, share));
+    return Math.max(TAIL_LINES_EACH.least, Math.min(TAIL_LINES_EACH.most, share));
+  }
+
+  /** The page would drop the first lines of a longer tail, if all long logs are that long. */
+  #tailMax() {
+    const long = [...this.#counts.values()].filter((count) => count >= this.#tail).length;
+    return long && Math.floor(LINES_KEPT / long);
+  }
+
+  /** @param {number} tail The lines of each container to start with. */
+  #restart(tail = this.#firstTail()) {
+    this.#tail = tail;
+    this.#counts.clear();
+    this.#list.offerEarlier(false);
     this.#lastEventId = "";
     this.#releases = [];
     this.#hasStopped = false;
@@ -165,6 +198,10 @@ export class LogsTab {
   /** @param {AbortSignal} signal */
   async #read(signal) {
     this.#hasChanged = false;
+    this.#isReading = true;
+    signal.addEventListener("abort", () => {
+      this.#isReading = false;
+    });
     try {
       await stream(`${this.#request}&tail=${this.#tail}`, (event) => this.#onEvent(event), signal, {
         lastEventId: this.#lastEventId,
@@ -184,13 +221,27 @@ export class LogsTab {
   /** @param {StreamEvent} event */
   #onEvent({ type, id, data }) {
     this.#lastEventId = id || this.#lastEventId;
-    if (type === "lines") this.#list.add(this.#withReleases(/** @type {LogLine[]} */ (data)));
+    if (type === "lines") this.#addLines(/** @type {LogLine[]} */ (data));
     if (type === "release") this.#addRelease(/** @type {{time: string, workload: string, image: string}} */ (data));
     if (type === "warning") this.#warn(/** @type {{replicas: string[], message: string}} */ (data));
-    if (type === "sources") this.#list.setNotes({ empty: this.#emptyNote(/** @type {unknown[]} */ (data).length) });
+    if (type === "sources") this.#onSources(/** @type {unknown[]} */ (data).length);
     if (type !== "end") return;
     if (!this.#failed.checked) patch(this.#status, `The log has ended, because the ${this.#owner} was removed.`);
     this.#stop();
+  }
+
+  /** Without a container, no lines follow. @param {number} containers */
+  #onSources(containers) {
+    this.#emptyText = this.#emptyNote(containers);
+    if (!containers) this.#list.setNotes({ empty: this.#emptyText });
+  }
+
+  /** @param {LogLine[]} lines */
+  #addLines(lines) {
+    for (const { replica } of lines) this.#counts.set(replica, (this.#counts.get(replica) ?? 0) + 1);
+    this.#list.add(this.#withReleases(lines));
+    this.#list.setNotes({ empty: this.#emptyText });
+    this.#list.offerEarlier(this.#tailMax() > this.#tail);
   }
 
   /** @param {{time: string, workload: string, image: string}} release */
