@@ -71,6 +71,7 @@ class Exit:
     """The end of a replica's task at the wall time `at_s`. `lived_s` is 0 if its program never ran.
 
     is_crash: its program ran, and is not one that may have ended on purpose.
+    node: the name of its node, or empty if the exit is too old for skep to look that up.
     """
 
     replica: str
@@ -79,6 +80,7 @@ class Exit:
     error: str
     is_crash: bool = True
     out_of_memory: bool = False
+    node: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,14 +7,17 @@ import pytest
 
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.clusters.static import StaticClusters
+from skep.controller.status.overview.replicas import _SwarmReplicas
 from skep.controller.status.replica_views import Now, with_tasks
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.actuator import ServiceActuator
+from skep.controller.workloads.swarm.exit_counts import ExitCounts
 from skep.controller.workloads.swarm.status import STOPPED
 from skep.controller.workloads.swarm.workload import ServiceWorkload
 from skep.model.docker.engine import Task
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.model.state import Record
+from skep.model.views.overview import NodeState, NodeSummary, ReplicaState
 from skep.model.views.views import MemberView
 from skep.planner.explain.forecast import NOT_REPLACED
 from skep.store.memory import MemoryStore
@@ -135,3 +138,27 @@ def test_replicas_are_in_order_and_those_of_a_global_service_go_by_node() -> Non
 
 def test_of_a_service_that_goes_all_tasks_go() -> None:
     assert [r.next for r in rows(task("a1"), removed=True)] == ["removed"]
+
+
+@pytest.mark.parametrize(
+    ("state", "shown"),
+    [("ready", (ReplicaState.DEAD, "lab/node-1", "")), ("running", (ReplicaState.RUNNING, "lab/node-2", "node-1"))],
+)
+def test_a_crash_stays_with_its_node_when_the_successor_is_elsewhere(state: str, shown: tuple[str, ...]) -> None:
+    failed = task("a1", "failed", desired="shutdown", error="task: non-zero exit (1)")
+    successor = task("a2", state, desired=state, node_id="node-2", created_s=NOW_S)
+    nodes = {f"lab/{name}": NodeSummary(f"lab/{name}", name, NodeState.READY, "lab") for name in ("node-1", "node-2")}
+    replicas = _SwarmReplicas(replace(WORKLOAD, cluster="lab"), WEB, "", nodes, True, ExitCounts())
+    [summary] = (replica.summary for replica in replicas.of([failed, successor]))
+    assert (summary.state, summary.node, summary.error_node) == shown
+
+
+def test_exits_that_leave_the_swarms_history_count_until_the_next_release() -> None:
+    counts = ExitCounts()
+    exits = [task(f"a{number}", "failed", desired="shutdown", template="1") for number in range(9)]
+    running, released = task("b", template="1"), task("c", template="2")
+    for end in range(len(exits) + 1):
+        counts.observe(WEB.key, [*exits[:end][-4:], running])
+    assert (counts.dropped(WEB.key, running), counts.dropped(WEB.key, released)) == (5, 0)
+    counts.observe(WEB.key, [released])
+    assert counts.dropped(WEB.key, running) == 0

@@ -98,7 +98,8 @@ def test_a_mistyped_command_keeps_its_error(swarm: World, tmp_path: Path) -> Non
 def test_a_service_that_runs_out_of_memory_each_minute_is_one_alert(swarm: World, hook: Webhook) -> None:
     def has_events(count: int) -> bool:
         ends = [event["message"] for event in swarm.skep.read("events") if event["reason"] == "Ended"]
-        return ends.count(f"leak_app.1: task: non-zero exit (137): {OUT_OF_MEMORY}") >= count
+        error = f": task: non-zero exit (137): {OUT_OF_MEMORY}"
+        return sum(end.startswith("leak_app.1 on ") and end.endswith(error) for end in ends) >= count
 
     for count in range(1, 6):
         eventually(partial(has_events, count), True, poll_s=10)

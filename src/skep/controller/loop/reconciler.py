@@ -439,7 +439,8 @@ class Reconciler:
             self._seen[key] = self._last_reconcile(resolved, state, plan)
             raise
         for crash in crashes:
-            self._event_log.report(key, "Ended", f"{crash.replica}: {crash.error}")
+            place = f" on {crash.node}" if crash.node else ""
+            self._event_log.report(key, "Ended", f"{crash.replica}{place}: {crash.error}")
         for event in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
             was_stopped = any(condition.reason in (STOPPING, STOPPED, HALTED) for condition in record.conditions)
             is_asked = was_stopped or updated.observed_generation != record.observed_generation

@@ -324,7 +324,7 @@ class _TaskRows:
             age_s=max(0.0, self.now.wall_s - task.since_s) if task.since_s else 0.0,
             address=next((f"{address_of(node)}:{published}" for published, _ in task.ports if node), ""),
             detail=error or (STOPPED if self._was_stopped(task) else ""),
-            restarts=len(of_release),
+            restarts=len(of_release) + self.workload.exit_counts.dropped(self.workload.spec.key, task),
             last_error=errors[-1] if errors else "",
             next=text,
             next_in_s=max(0.0, at_s - self.now.wall_s) if at_s else -1.0,

@@ -268,7 +268,8 @@ class ReplicaSummary:
     """A replica that should run. `id` is its name, such as web.3, and stays the same when it is replaced.
 
     `node` is the ID of its node, or empty if it is not placed. `error` is its last error. `next` is its next
-    automatic step, due at wall time `nextAtSeconds`, or 0 if it has no set time.
+    automatic step, due at wall time `nextAtSeconds`, or 0 if it has no set time. `errorNode` names the node on which
+    the error occurred, if that is another one.
     """
 
     id: str
@@ -280,6 +281,7 @@ class ReplicaSummary:
     error: str = ""
     next: str = ""
     next_at_s: float = 0.0
+    error_node: str = ""
 
 
 @dataclass(frozen=True, slots=True)

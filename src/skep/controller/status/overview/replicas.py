@@ -9,6 +9,7 @@ from skep.controller.status.overview.readers import node_id
 from skep.controller.status.replica_views import RESTART_DELAY_S, Now, forecast_of, tasks_by_replica
 from skep.controller.workloads.containers.actuator import ContainerActuator
 from skep.controller.workloads.swarm.actuator import ServiceActuator
+from skep.controller.workloads.swarm.exit_counts import ExitCounts
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.controller.workloads.swarm.status import error_of
 from skep.model.docker.engine import ENDED_STATES, EXITED_STATES, WANTED_STATES, Task
@@ -77,7 +78,8 @@ def replicas_of(state: ObjectState, nodes: Mapping[str, NodeSummary], now: Now) 
         is_undone = any(m.rolled_back for m in seen.observed.members)
         lacks_release = (is_undone or not is_newest) and has_unsettled_template(state.document, state.record)
         template = None if lacks_release else seen.actuator.template
-        replicas = _SwarmReplicas(state.view, seen.actuator.workload.spec, template, nodes, is_newest)
+        workload = seen.actuator.workload
+        replicas = _SwarmReplicas(state.view, workload.spec, template, nodes, is_newest, workload.exit_counts)
         found = replicas.of(seen.actuator.tasks)
         return _with_unique_names(found) if replicas.spec.mode == "global" else found
     if seen is not None and isinstance(seen.actuator, ContainerActuator):
@@ -111,6 +113,7 @@ class _SwarmReplicas:
     template: str | None
     nodes: Mapping[str, NodeSummary]
     is_newest: bool
+    exit_counts: ExitCounts
 
     def of(self, tasks: Sequence[Task]) -> Iterator[ReplicaFacts]:
         """Yield a replica for each slot, or for each node of a global service.
@@ -139,7 +142,10 @@ class _SwarmReplicas:
         is_unknown = node is not None and node.state in DOWN and task.state not in ENDED_STATES
         state = ReplicaState.UNKNOWN if is_unknown else self._state(task, failed)
         error = error_of(self.spec, task) or (error_of(self.spec, failed) if failed else "")
-        summary = ReplicaSummary(name, view.name, place, state, round(task.since_s, 1), len(exits), error)
+        restarts = len(exits) + self.exit_counts.dropped(self.spec.key, task)
+        summary = ReplicaSummary(name, view.name, place, state, round(task.since_s, 1), restarts, error)
+        if failed and not error_of(self.spec, task):
+            summary = self._after_exit(summary, task, failed)
         if state in UP or is_unknown:
             return ReplicaFacts(summary, origin=place, container=task.container_id)
         origin = node_id(view.cluster, earlier[-1].node_id) if earlier else ""
@@ -149,6 +155,15 @@ class _SwarmReplicas:
         return ReplicaFacts(
             replace(summary, next=step.text, next_at_s=step.at_s), step, origin, outdated, task.container_id
         )
+
+    def _after_exit(self, summary: ReplicaSummary, task: Task, failed: Task) -> ReplicaSummary:
+        """Blame an exit on its own node. Swarm places the successor at once, often elsewhere, and starts it later."""
+        node = self.nodes.get(node_id(self.view.cluster, failed.node_id))
+        if node is None or failed.node_id == task.node_id:
+            return summary
+        if summary.state is ReplicaState.DEAD and task.state not in ENDED_STATES and node.state not in DOWN:
+            return replace(summary, node=node.id)
+        return replace(summary, error_node=node.name)
 
     def _state(self, task: Task, failed: Task | None) -> ReplicaState:
         """The state of a task's replica. During the restart delay, it is that of the task that `failed` just before."""

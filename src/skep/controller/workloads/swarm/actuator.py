@@ -24,7 +24,7 @@ from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.undo import SERVED_LABEL
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload, with_platforms
-from skep.model.docker.engine import WANTED_STATES, Service, Task, is_job
+from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_job
 from skep.model.docker.images import ALIAS_PREFIX, is_id
 from skep.model.docker.swarm_errors import is_failed_pull
 from skep.model.errors import (
@@ -40,7 +40,7 @@ from skep.model.errors import (
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.phrases import NAME_CONFLICT
 from skep.model.plan import Cause, NoteKind, Reason
-from skep.model.spec import Key
+from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.model.swarm.service_drain import (
     UNDONE_LABEL,
@@ -334,8 +334,7 @@ class ServiceActuator:
             self.template = ""
             return Observed()
         found, tasks = await self._with_tasks(engine, found, desired)
-        needs_nodes = service_status.needs_nodes(workload.spec, found, tasks)
-        nodes = await service_pages.nodes_of(engine, found) if needs_nodes else ()
+        nodes = await self._needed_nodes(engine, workload.spec, found, tasks)
         interrupted = not workload.is_job and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = not interrupted and await self._needs_undo(engine, found, tasks)
         self.tasks = tuple(tasks)
@@ -375,6 +374,7 @@ class ServiceActuator:
         self._is_leaving = bool(excluded_nodes(found.spec))
         self._live = found, self._with_ends(await service_pages.tasks_of(engine, found))
         tasks = await self._explained(engine, service_status.current_run(*self._live))
+        self.workload.exit_counts.observe(self.workload.spec.key, tasks)
         is_sent = self.workload.has_sent(desired.fingerprint)
         repair = start_races.repair_of(self.workload, found, tasks, self._clock.wall_s()) if is_sent else None
         self._has_raced = repair is not None
@@ -382,6 +382,14 @@ class ServiceActuator:
         state = "updating" if repair else service_status.update_state(self.workload.spec, found, tasks)
         self._observed = replace(found, spec=spec, update_state=state)
         return self._observed, await self._with_interruptions(engine, found, tasks)
+
+    async def _needed_nodes(
+        self, engine: Engine, spec: WorkloadSpec, found: Service, tasks: Sequence[Task]
+    ) -> Sequence[Node]:
+        """The Swarm's nodes, or none if neither the service's status nor an event depends on them."""
+        if service_status.needs_nodes(spec, found, tasks) or service_status.has_new_exit(tasks, self._clock.wall_s()):
+            return await service_pages.nodes_of(engine, found)
+        return ()
 
     def _with_ends(self, tasks: Sequence[Task]) -> Sequence[Task]:
         """The tasks with the ends that skep has seen ahead of Swarm."""

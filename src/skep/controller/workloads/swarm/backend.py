@@ -35,6 +35,7 @@ from skep.controller.workloads.swarm.actuator import (
 )
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
+from skep.controller.workloads.swarm.exit_counts import ExitCounts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.group_readiness import Readiness, has_unsettled_template
 from skep.controller.workloads.swarm.held_requests import RequestHolds
@@ -146,6 +147,7 @@ class ServiceBackend:
         self._early_stops = early_stops
         self._timers = timers
         self._results = LastResults()
+        self._exit_counts = ExitCounts()
         self._returning_drift = ReturningDrift()
         self._keep_log = keep_log
         self._group_images = group_images
@@ -204,6 +206,7 @@ class ServiceBackend:
             is_job=spec.restart.once or (spec.restart.is_one_shot and not service_spec.serves(spec)),
             request_holds=self._request_holds,
             early_stops=self._early_stops,
+            exit_counts=self._exit_counts,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
@@ -441,6 +444,7 @@ class ServiceBackend:
         """Drop the timers of a deleted or freed workload."""
         self._timers.forget(document.key)
         self._results.forget(document.key)
+        self._exit_counts.forget(document.key)
         self._returning_drift.forget(document.key)
 
 

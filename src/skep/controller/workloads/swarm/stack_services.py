@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
 
-from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop import cohorts
 from skep.controller.state import stack_jobs
@@ -481,7 +480,7 @@ class StackServiceActuator(ServiceActuator):
         spec = stack_service.with_mode_of(self.workload.spec, found.spec)
         self.tasks = service_status.shown_tasks(spec, tasks)
         self.template = found.template
-        nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
+        nodes = await self._needed_nodes(engine, spec, found, tasks)
         counts = service_status.counted(
             spec, found, tasks, nodes, self._clock.wall_s(), is_server=self.workload.is_server
         )

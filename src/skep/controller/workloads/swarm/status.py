@@ -42,6 +42,9 @@ FULL_HISTORY = 4
 So many are a crash loop in any case: programs can exit with 255 too, which otherwise blames the node.
 """
 
+NEW_EXIT_S = 60.0
+"""An exit is reported within this time, unless no server leads."""
+
 _ORDER = (NoteKind.IMAGE_PULL_FAILED, NoteKind.UNPLACEABLE, NoteKind.CRASH_LOOPING)
 """The kinds of lasting errors. Among equally common ones, the first is reported."""
 
@@ -154,14 +157,19 @@ def _last_crash(places: Iterable[Sequence[Task]], since_s: float, wall_s: float)
     return Crash(task.id, task.since_s - task.created_s, is_over)
 
 
-def _exits(spec: WorkloadSpec, tasks: Sequence[Task]) -> list[Exit]:
+def has_new_exit(tasks: Sequence[Task], wall_s: float) -> bool:
+    """Whether an exit may still get its event, which needs the name of its node."""
+    return any(task.state == "failed" and abs(wall_s - task.since_s) < NEW_EXIT_S for task in tasks)
+
+
+def _exits(spec: WorkloadSpec, tasks: Sequence[Task], nodes: Sequence[Node]) -> list[Exit]:
     """The exits of one replica. Code 255 is blamed on its node, unless the task before it ended likewise."""
     repeats = {b.id for a, b in pairwise(tasks) if exit_code(a.error) == exit_code(b.error) == NODE_DIED_CODE}
     failed = (task for task in tasks if task.state in FAILED)
-    return [_exit(spec, task) for task in failed if task.id in repeats or not is_node_fault(task.error)]
+    return [_exit(spec, task, nodes) for task in failed if task.id in repeats or not is_node_fault(task.error)]
 
 
-def _exit(spec: WorkloadSpec, task: Task) -> Exit:
+def _exit(spec: WorkloadSpec, task: Task, nodes: Sequence[Node]) -> Exit:
     """Describe one exit of a replica.
 
     Many workers exit with code 0 every few minutes, to be started afresh. Other errors may quote the spec.
@@ -171,7 +179,8 @@ def _exit(spec: WorkloadSpec, task: Task) -> Exit:
         return Exit(_replica_name(spec, task), task.since_s, 0.0, "", is_crash=False)
     lived_s = task.since_s - task.created_s - (spec.restart.delay_s or 0.0)
     is_crash = serves(spec) or not is_clean
-    return Exit(_replica_name(spec, task), task.since_s, lived_s, task.error, is_crash, task.oom_killed)
+    node = next((node.hostname for node in nodes if node.id == task.node_id), "")
+    return Exit(_replica_name(spec, task), task.since_s, lived_s, task.error, is_crash, task.oom_killed, node)
 
 
 def _replica_name(spec: WorkloadSpec, task: Task) -> str:
@@ -302,7 +311,7 @@ def counted(
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
         crash=_last_crash(release.values(), service.update_began_s, wall_s),
-        exits=tuple(exit for history in release.values() for exit in _exits(spec, history)),
+        exits=tuple(exit for history in release.values() for exit in _exits(spec, history, nodes)),
         server_exit=server_exit,
         stopping=len(stopping),
     )

@@ -1,11 +1,12 @@
 """A workload as its Swarm service should be: the rendered request, and the comparison with the live service."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller.workloads.ownership import Owner
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.engine_restarts import EngineRestarts
+from skep.controller.workloads.swarm.exit_counts import ExitCounts
 from skep.controller.workloads.swarm.group_images import GroupImages
 from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
@@ -82,6 +83,7 @@ class ServiceWorkload:
     is_spent: bool = False
     request_holds: RequestHolds | None = None
     early_stops: EarlyStops | None = None
+    exit_counts: ExitCounts = field(default_factory=ExitCounts, compare=False)
 
     def has_sent(self, fingerprint: str) -> bool:
         """Whether the newest generation has reached the service, with this fingerprint."""
