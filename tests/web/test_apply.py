@@ -1,13 +1,15 @@
 """The apply screen in a real browser: it plans a workload, a group or a stack file while the user types."""
 
 import re
+from dataclasses import replace
 
 import pytest
 from playwright.sync_api import FilePayload, Locator, Page, expect
 
+from skep.model.defaults import NEW_DEFAULTS
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
-from tests.web.site import WEB, Site
+from tests.web.site import SHOP, WEB, Site
 
 pytestmark = pytest.mark.slow
 
@@ -120,3 +122,24 @@ def test_a_stack_file_is_deployed_with_variables_and_files(
     site.settle()
     expect(page.get_by_role("region", name="Services").get_by_role("rowheader")).to_have_text(["api", "cache"])
     assert site.view("workload/shop_api").image == "web:2"
+
+
+def test_a_name_with_a_slash_gets_the_rule_for_names(page: Page, site: Site) -> None:
+    site.open(page, "#/apply")
+    page.get_by_label("Spec or stack file").fill("name: Bad Name/x\nservices: {api: {image: web:1}}")
+    page.get_by_label("Stack", exact=True).fill("Bad Name/x")
+    expect(plan(page)).to_contain_text("must have only letters, digits")
+
+
+def test_a_file_is_deployed_onto_an_installed_stack_with_its_defaults(page: Page, site: Site) -> None:
+    site.deploy(replace(SHOP, contents=replace(SHOP.contents, defaults=NEW_DEFAULTS)))
+    site.settle()
+    site.open(page, "#/change/shop")
+    page.get_by_role("link", name="Deploy a stack file…").click()
+    editor(page).fill("services:\n  api: {image: 'web:2', deploy: {replicas: 2}}\n  db: {image: 'web:1'}\n")
+    expect(plan(page)).to_contain_text("web:1 → web:2")
+    page.get_by_role("button", name="Deploy shop").click()
+    expect(page).to_have_url(re.compile("#/stack/shop$"))
+    site.settle()
+    assert site.view("workload/shop_api").image == "web:2"
+    assert site.call(site.core.stacks.defaults_of, "shop") == NEW_DEFAULTS

@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from skep.api.access import Role
+from skep.model.docker.engine import Compute
 from skep.model.domains.domain_history import Annotation, AnnotationKind, DomainHistoryView
 from skep.model.domains.requests import RequestsView
 from skep.model.views.charts import STEP_S, Chart, ChartsView, Quantity
@@ -98,3 +99,18 @@ def test_a_day_of_requests_is_drawn_beside_the_releases(page: Page, site: Site) 
         slider.press("ArrowLeft")
         expect(day).to_contain_text(texts[200])
         assert_usable_in_all_looks(page)
+
+
+def test_the_columns_have_the_heights_and_the_values_of_the_measurements(page: Page, site: Site) -> None:
+    [replica] = site.call(site.core.replicas.running, "shop_db")
+    for cores, mebibytes in ((0.5, 400), (1, 100)):
+        site.engines.uses[replica.container] = Compute(int(cores * 10**9), mebibytes << 20)
+        site.skip(3 * STEP_S)
+    site.open(page, "#/service/shop_db")
+    values = page.locator(".chart-value")
+    expect(values).to_contain_text(["peak 1 core at", "peak 400 MiB at"])
+    page.get_by_role("slider", name="Memory").press("End")
+    expect(values).to_have_text([re.compile("^1 core at"), re.compile("^100 MiB at")])
+    outline = page.get_by_role("slider", name="Memory").locator(".chart-complete").get_attribute("d") or ""
+    heights = [float(height) for height in re.findall(r"v-([\d.]+)", outline)]
+    assert heights[-1] == pytest.approx(max(heights) / 4, abs=0.1)

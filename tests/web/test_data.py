@@ -9,23 +9,25 @@ from playwright.sync_api import Locator, Page, expect
 from skep.api.access import Role
 from skep.model.backup_policy import StackPolicy
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
+from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.sim import stack_files
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import Site
 from tests.web.test_details import region
-from tests.web.test_transfers import open_shop
+from tests.web.test_transfers import finish, open_shop
 from tests.web.test_volumes import DATA
 
 pytestmark = pytest.mark.slow
 
 PATH = {"Type": "bind", "Source": "/srv/<b>uploads", "Target": "/uploads"}
+POLICY = StackPolicy("offsite")
 LATER = DATA | {"Source": "shop_later", "Target": "/later"}
 
 
 def test_a_viewer_sees_which_data_is_backed_up_and_proven(page: Page, site: Site) -> None:
-    def deploy(*mounts: dict[str, str]) -> None:
+    def deploy(*mounts: dict[str, str], backup: StackPolicy | None = POLICY) -> None:
         shop = stack_files.shop(stack_files.service("api", Mounts=[PATH]), stack_files.service("db", Mounts=[*mounts]))
-        site.deploy(replace(shop, contents=replace(shop.contents, backup=StackPolicy("offsite"))))
+        site.deploy(replace(shop, contents=replace(shop.contents, backup=backup, backup_off=not backup)))
         site.settle()
 
     def run(kind: str) -> None:
@@ -37,6 +39,7 @@ def test_a_viewer_sees_which_data_is_backed_up_and_proven(page: Page, site: Site
         return page.locator(f"td[data-label='{title}']")
 
     open_shop(site)
+    deploy(DATA, backup=None)  # a stack with backups gets no new host folder
     deploy(DATA)
     site.open(page, role=Role.VIEWER)
     page.get_by_role("link", name="Data", exact=True).click()
@@ -50,6 +53,11 @@ def test_a_viewer_sees_which_data_is_backed_up_and_proven(page: Page, site: Site
     expect(column("Proof")).to_have_text(["none", "none"])
     run("drill")
     expect(column("Proof")).to_contain_text(["none", "files restored"])
+    expect(column("Proof").last).not_to_contain_text("earlier")
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.BACKUP, "shop_data", "ann"))
+    assert finish(site).state == "succeeded"
+    expect(column("Last backup").last).to_contain_text("without its stack")
+    expect(column("Proof").last).to_contain_text("from an earlier backup")
 
     deploy(DATA, LATER)
     expect(page.get_by_role("rowheader")).to_have_text([PATH["Source"], "shop_later", "shop_data"])

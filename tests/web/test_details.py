@@ -16,6 +16,7 @@ from tests.web.browser import ConsoleErrors, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import scripted_site
 from tests.web.site import UNPLACEABLE, WEB, Site
+from tests.web.test_actions import confirm, plan_of
 
 pytestmark = pytest.mark.slow
 
@@ -139,3 +140,35 @@ def test_a_service_follows_its_use_without_a_request(page: Page, site: Site) -> 
     site.engines.uses[site.call(site.core.replicas.running, "web")[0].container] = NO_COMPUTE
     expect(resources).to_contain_text("≥ 200 of 400 MiB ≥ 50%The busiest replica, with only 2 of 3 measured")
     assert not [url for url in requests if url.endswith("/v1/workloads/web")]
+
+
+def test_a_service_says_that_its_stack_is_paused(page: Page, site: Site) -> None:
+    site.open(page, "#/stack/shop")
+    confirm(plan_of(page, "Pause…", "paused"), "Pause shop")
+    region(page, "Services").get_by_role("link", name="api").click()
+    expect(page.locator("main.screen-service .status-headline")).to_contain_text(re.compile("shop: .*paused"))
+
+
+def test_a_machine_is_found_by_its_name(page: Page, site: Site) -> None:
+    node = site.node_of("web.1")
+    site.open(page, f"#/machine/{node.name}")
+    expect(page.locator("h1")).to_have_text(f"{node.name} ready")
+
+
+def test_a_restart_is_listed_as_one(page: Page, site: Site) -> None:
+    site.open(page, "#/service/web")
+    confirm(plan_of(page, "Restart…", "3 replicas to replace"), "Restart web")
+    expect(region(page, "Releases").get_by_role("listitem").first).to_contain_text("Restarted")
+
+
+def test_each_crash_is_counted_and_has_its_own_host(page: Page, site: Site) -> None:
+    hosts = []
+    for _ in range(6):
+        hosts.append(site.node_of("shop_db.1").name)
+        site.kill_replica("shop_db")
+        site.skip(200)
+    site.open(page, "#/service/shop_db")
+    expect(page.locator("td[data-label='Restarts']")).to_have_text("6")
+    assert [member.restarts for member in site.view("workload/shop_db").members] == [6]
+    ends = [event.message for event in site.call(site.core.event_log.since, 0) if event.reason == "Ended"]
+    assert [end.partition(":")[0] for end in ends] == [f"shop_db.1 on {host}" for host in hosts]

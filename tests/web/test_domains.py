@@ -17,6 +17,8 @@ from skep.model.domains.domain_history import (
     Wait,
 )
 from skep.model.domains.urls import DomainView, UrlState
+from skep.model.sandboxes import SandboxKind, SandboxView
+from skep.model.views.overview import StackSummary
 from skep.planner.domains.history import outages
 from skep.planner.explain.server_problems import pause_problem
 from tests.cli.top.domains import ADVICE, advised, answering, misdirected, with_domains
@@ -212,3 +214,27 @@ def test_a_build_is_named_as_in_plans(page: Page, scripted: ScriptedSite) -> Non
         )
     )
     expect(page.get_by_title(readable(image)).first).to_contain_text("commit 1a2b+uncommitted")
+
+
+def test_find_takes_a_pasted_url_and_a_builds_id(page: Page, scripted: ScriptedSite) -> None:
+    overview = with_domains(answering("shop.test"), answering("blog.test"))
+    built = replace(overview.services[0], build="5d41402abc4b")
+    scripted.show(replace(overview, services=(built, *overview.services[1:])))
+    for text, service in {"https://Blog.test:443/posts?page=2": "checkout", "5d41402a": built.id}.items():
+        page.locator("#find").fill(text)
+        expect(page.locator(".matrix [data-href] .row")).to_have_text([service])
+
+
+def test_a_sandbox_stands_apart_and_its_dead_domain_leaves_the_site_well(page: Page, scripted: ScriptedSite) -> None:
+    overview = with_domains(answering("shop.test"), misdirected("staging.test"))
+    services = tuple(
+        replace(one, stack="try", in_sandbox=True, ready=0) if one.id == "checkout" else one
+        for one in overview.services
+    )
+    sandbox = SandboxView("shop", SandboxKind.PREVIEW, "staging", NOW_S - 7200, NOW_S - 60)
+    scripted.show(replace(overview, services=services, stacks=(StackSummary("try", "", sandbox),)))
+    expect(page.locator(".stack-row").last).to_contain_text("preview of shop, 2 h old")
+    expect(page.locator("h1")).to_have_text("shop.test answers")
+    expect(page.locator(".domain-name")).to_have_text(["shop.test"])
+    expect(page).to_have_title("home · skep")
+    assert_usable_in_all_looks(page)

@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, Page, expect
 from skep.controller.state.routine_events import RoutineMarker
 from skep.model.state import Event
 from tests.cli.top.overviews import NOW_S, healthy
-from tests.web.browser import checked_page, visit
+from tests.web.browser import PHONE, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import ScriptedSite, scripted_site
 
@@ -63,5 +63,7 @@ def test_all_events_are_one_click_away(page: Page, scripted: ScriptedSite) -> No
     page.get_by_role("link", name="All events").click()
     expect(page.locator(".event-list p").first).to_have_text("offsite the check found no errors")
     assert_usable_in_all_looks(page)
+    page.set_viewport_size(PHONE)
+    assert page.locator(".event-list p").first.evaluate("text => text.clientWidth") > 0.8 * PHONE["width"]
     page.get_by_role("button", name="Next page").click()
     expect(page.locator(".event-list p").last).to_have_text(f"offsite {PRUNE[2]}")

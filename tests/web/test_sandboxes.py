@@ -21,12 +21,12 @@ def test_a_rescue_stands_apart_with_its_age_and_its_removal_needs_consent(page: 
     site.call(site.core.rescues.start, "rescue", request, Caller("ann"))
     site.skip(180)
 
-    expect(page.locator(".stack-row").last).to_contain_text("rescue 1 of 1 ready, sandbox of shop, 3 min old")
+    expect(page.locator(".stack-row").last).to_contain_text("rescue 1 of 1 ready rescue of shop, 3 min old")
     expect(page.get_by_role("heading", level=1)).to_have_text("All 3 services are ready")
     assert_usable_in_all_looks(page)
 
     page.locator(".stack-row").get_by_role("link", name="rescue").click()
-    expect(page.locator("main")).to_contain_text("sandbox of shop, 3 min old")
+    expect(page.locator("main")).to_contain_text("rescue of shop, 3 min old")
     assert_usable_in_all_looks(page)
     page.get_by_role("button", name="Remove…").click()
     expect(page.get_by_role("dialog")).to_contain_text("the data of the rescue is deleted with it, in rescue_data")

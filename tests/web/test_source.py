@@ -7,6 +7,7 @@ from skep.api.access import Role
 from skep.model.installation.installed import ExpectedServers
 from tests.sim import stack_files
 from tests.sim.source.followed import add_source
+from tests.web.browser import PHONE
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import SHOP, Site
 from tests.web.test_actions import button, confirm, plan_of
@@ -57,7 +58,12 @@ def test_the_source_is_paused_and_its_resume_shows_the_waiting_commit(page: Page
     git.push(SHOP)
     site.call(site.core.installation.servers.expect, ExpectedServers(setup=dict(git.setup)))
     site.skip(150)
-    site.open(page, "#/source")
+    page.set_viewport_size(PHONE)
+    site.open(page, "#/service/shop_api")
+    crumbs = page.locator("#breadcrumbs")
+    expect(crumbs.locator(":visible")).to_have_text(["shop"])
+    assert crumbs.evaluate("crumbs => crumbs.scrollWidth <= crumbs.clientWidth")
+    page.get_by_role("link", name="Source").click()
     confirm(plan_of(page, "Pause…", "deploys no commit"), "Pause the source")
     waiting = git.push(stack_files.shop(stack_files.service("api", replicas=3), stack_files.service("db")))[:8]
     site.skip(150)

@@ -1,9 +1,10 @@
 """Backups, restores and moves in a real browser: their plans, progress and history."""
 
 import re
+from dataclasses import replace
 
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Page, Route, expect
 
 from skep.api.access import Role
 from skep.model.views.volume_views import VolumeRequest
@@ -43,6 +44,9 @@ def finish(site: Site) -> Transfer:
 
 def test_a_volume_is_backed_up_moved_and_restored(page: Page, site: Site) -> None:
     home, other = open_shop(site)
+    shop = stack_files.shop(stack_files.service("api", replicas=2), stack_files.service("db", Mounts=[DATA]))
+    site.deploy(replace(shop, contents=replace(shop.contents, backup_off=True)))
+    site.settle()
     site.open(page, "#/service/shop_db")
     expect(region(page, "Volumes")).to_contain_text("no backup")
     confirm(plan_of(page, "Back up: shop_data", "Outageshop_db, for at most 10 min"), "Back up shop_data")
@@ -149,3 +153,13 @@ def test_a_backups_stop_has_its_own_age(page: Page, site: Site) -> None:
     site.open(page, "#/")
     stop = page.locator(".problem", has_text="Stopped for")
     expect(stop.locator(".problem-age")).to_have_text(re.compile(r"for \d+ s"))
+
+
+def test_a_slow_repository_does_not_look_empty(page: Page, site: Site) -> None:
+    open_shop(site)
+    held: list[Route] = []
+    page.route(re.compile(r"/history\?cluster=managers$"), lambda route: held.append(route))  # noqa: PLW0108
+    site.open(page, SCREEN)
+    expect(region(page, "Snapshots")).to_have_text("SnapshotsReading the repository…")
+    held[0].continue_()
+    expect(region(page, "Snapshots")).to_contain_text("skep knows no snapshot")

@@ -120,7 +120,7 @@ def _routers(
     yield "/v1/workloads", exec_router(plane.exec)
     yield "/v1/workloads", forward_router(plane.forwards)
     yield "/v1/workloads", runs_router(plane.runs, plane.run_logs)
-    yield "/v1/stacks", deploy_router(commands, dry_runs, parser.turn)
+    yield "/v1/stacks", deploy_router(plane.stacks, commands, dry_runs, parser.turn)
     yield "/v1/stacks", services_router(plane.stacks, status, plane.logs, plane.previous_logs)
     yield "/v1/stacks", service_changes_router(plane.service_changes, commands, dry_runs)
     yield "/v1/stacks", sets_router(plane.sets)

@@ -1240,7 +1240,8 @@ class ReplicaSummary(TypedDict):
     """A replica that should run. `id` is its name, such as web.3, and stays the same when it is replaced.
 
     `node` is the ID of its node, or empty if it is not placed. `error` is its last error. `next` is its next
-    automatic step, due at wall time `nextAtSeconds`, or 0 if it has no set time."""
+    automatic step, due at wall time `nextAtSeconds`, or 0 if it has no set time. `errorNode` names the node on which
+    the error occurred, if that is another one."""
 
     id: str
     service: str
@@ -1251,6 +1252,7 @@ class ReplicaSummary(TypedDict):
     error: str
     next: str
     nextAtSeconds: float
+    errorNode: str
 
 RepositoryChange: TypeAlias = Literal["add", "update", "move", "remove", "opened", "created", "failed"]
 
@@ -1297,7 +1299,7 @@ class RevisionView(TypedDict):
     `restores` is the generation that a stack's rollback returns to, or 0.
 
     `person` is the name that the client gave for its user, unchecked. `commits` are those of the revision's builds,
-    each as `imageCommit` in KeyView."""
+    each as `imageCommit` in KeyView. `isRestart` marks the newest restart of a workload."""
 
     generation: int
     who: str
@@ -1313,6 +1315,7 @@ class RevisionView(TypedDict):
     restores: int
     person: str
     commits: list[str]
+    isRestart: bool
 
 class Revocation(TypedDict):
     """A revoked name.
@@ -1492,7 +1495,8 @@ class ServicePlanView(TypedDict):
     `fields` compares the files with the running service. `restarts` of its current `replicas` are replaced.
     If the image is a build and changes, the field `Commit` has the commits, as `imageCommit` in KeyView.
     `nextRunSeconds`, `nextRunsSeconds`, `timezone` and `scheduleInWords` are as in PlanView.
-    `failedIn`: the deploy brings back an image whose last release failed, in this generation of the stack. Otherwise 0."""
+    `failedIn`: the deploy brings back an image whose last release failed, in this generation of the stack. Otherwise 0.
+    `scaledTo`: the new number of replicas, or null if that stays."""
 
     name: str
     change: str
@@ -1505,6 +1509,7 @@ class ServicePlanView(TypedDict):
     failedIn: int
     timezone: str
     scheduleInWords: str
+    scaledTo: int | None
 
 class ServiceSummary(TypedDict):
     """A workload. `id` is its name. `mode` is replicated, global or job.
@@ -1693,7 +1698,8 @@ class StackBackupSummary(TypedDict):
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
 
     `setId` and `setSeconds` are of the last good set. `proof` is the result of the last drill that passed, at the wall
-    time `provenSeconds`, and `restoreSeconds` is how long its restore took."""
+    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetSeconds` is the time of the
+    backup that it has read."""
 
     stack: str
     transfer: StackTransfer | None
@@ -1704,6 +1710,7 @@ class StackBackupSummary(TypedDict):
     proof: Proof | None
     provenSeconds: float
     restoreSeconds: float
+    provenSetSeconds: float
 
 class StackBackupsView(TypedDict):
     """The backups and the kept transfers of a stack, newest first.
@@ -2103,7 +2110,8 @@ class VolumeView(TypedDict):
     `repository` is that of its backup policy, or empty without one. `transfer` is the running one.
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
-    `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume."""
+    `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume.
+    `isSavedAlone`: its last backup is one of the volume alone, and newer than those of its stack."""
 
     name: str
     cluster: str
@@ -2123,6 +2131,7 @@ class VolumeView(TypedDict):
     stackBackups: StackBackupSummary | None
     isProven: bool
     sizeSeconds: float
+    isSavedAlone: bool
 
 class Wait(TypedDict):
     """A time in which requests waited in the proxies, while a release or restart replaced the service. It is no outage.

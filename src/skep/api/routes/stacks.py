@@ -36,7 +36,7 @@ from skep.controller.operations.logs.stream import MergedLog, WorkloadLogs
 from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.requests import StackRequests
 from skep.controller.status.status import Status
-from skep.model.defaults import DEFAULTS, DefaultsName
+from skep.model.defaults import DEFAULTS, Defaults, DefaultsName
 from skep.model.domains.urls import UrlView
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
@@ -75,7 +75,7 @@ class StackPlanBody(Body):
     composeFiles: the names of the stack files among `files`, in merge order; defaults to the first file. environment:
     the variables. directory: the absolute path that relative paths start from; required for relative bind mounts. The
     other fields work like the flags of `skep stack deploy`. cachedImages works as in /v1/plan; a deploy ignores it.
-    defaults: that key of installation.json, for a stack of an installation.
+    defaults: that key of installation.json, for a stack of an installation. `stored` keeps those that the stack has.
     """
 
     files: Annotated[list[StackFileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
@@ -91,7 +91,7 @@ class StackPlanBody(Body):
     rollback_on_failure: bool = False
     cached_images: bool = False
     compose: bool = False
-    defaults: DefaultsName = ""
+    defaults: Literal[DefaultsName, "stored"] = ""
     accept_loss: AcceptLoss
     fill: FillChoices
 
@@ -150,13 +150,14 @@ class StackServiceView:
     image_commit: str = ""
 
 
-def deploy_router(commands: Commands, dry_runs: DryRuns, parses: asyncio.Semaphore) -> APIRouter:
+def deploy_router(stacks: StackRequests, commands: Commands, dry_runs: DryRuns, parses: asyncio.Semaphore) -> APIRouter:
     """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
     router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
+        defaults = await stacks.defaults_of(name) if body.defaults == "stored" else DEFAULTS[body.defaults]
         async with parses:
-            return await asyncio.to_thread(_read, name, body)
+            return await asyncio.to_thread(_read, name, body, defaults)
 
     @router.post("/{name}/deploy", response_model=response_schema(StackDeployResult), operation_id="deploy_stack")
     async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
@@ -306,7 +307,7 @@ PARENTS_MAX = 32
 """The stand-in is nested this deep, so that `../data` stays inside it."""
 
 
-def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
+def _read(name: str, body: StackPlanBody, defaults: Defaults) -> tuple[SourceFile, Stack]:
     """Read the stack files of a request. Returns the spec file to apply, and the stack that locates errors."""
     if body.directory and not posixpath.isabs(body.directory):
         raise InvalidError([Fault("must be an absolute path", "directory")])
@@ -320,7 +321,7 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, Stack]:
             raise FileNotFoundError(errno.ENOENT, "it is not among the files of the request") from None
 
     paths = body.compose_files or [body.files[0].name]
-    host = Host(read, body.environment, directory, defaults=DEFAULTS[body.defaults])
+    host = Host(read, body.environment, directory, defaults=defaults)
     stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles, compose=body.compose)
     text = request_text(
         StackSpec(name, stack.contents, body.cluster, body.prune, body.rollback_on_failure, body.resolve_image)

@@ -163,6 +163,7 @@ class ServicePreview:
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
             note="; ".join(filter(None, (note, warning))),
+            scaled_to=_new_count(spec, replicas) if is_scaled else None,
         )
 
     async def _of_removed_job(
@@ -216,7 +217,8 @@ class ServicePreview:
         change = _change_word(is_managed=stored.owner is not None, is_changed=bool(changed or note))
         if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
             note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))
-        return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note)
+        count = _new_count(spec, replicas) if any(one.field == "Count" for one in changed) else None
+        return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note, scaled_to=count)
 
     async def _effects_on_found(self, survey: StackSurvey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
         """The effects on containers that were freed, or left by a lost state directory."""
@@ -226,6 +228,11 @@ class ServicePreview:
         wanted = next_document(spec.key, to_json(spec), freed, uid="", adopt=False, resolve=False)
         desired, observed, _ = await self.observations.reconciler(Kind.WORKLOAD).preview(wanted, ())
         return effects_on_found(desired, observed, spec)
+
+
+def _new_count(spec: WorkloadSpec, replicas: int) -> int | None:
+    """The count that replaces `replicas`, or None if it is the same. A scheduled job has no replicas between runs."""
+    return None if spec.schedule or spec.count == replicas else spec.count
 
 
 def _change_word(*, is_managed: bool, is_changed: bool) -> str:
@@ -243,7 +250,7 @@ def _unless_stopped(survey: StackSurvey, plan: ServicePlanView) -> ServicePlanVi
     stored = survey.stored.get(plan.name) or survey.before
     if plan.change == "removed" or stored is None or not (by := stopped_by(stored)):
         return plan
-    return replace(plan, replicas=0, restarts=0, note=f"stays stopped (stopped {by})")
+    return replace(plan, replicas=0, restarts=0, scaled_to=None, note=f"stays stopped (stopped {by})")
 
 
 _RUN_SETTINGS = ("schedule", "timezone", "overlap", "timeout_s", "replicas_per_run")

@@ -57,6 +57,7 @@ from skep.controller.state.stack_workloads import OwnedWorkloads, is_kept, workl
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy
+from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.remarks import Remark, Severity, as_notes
 from skep.model.spec import Key, Kind, Spec, StackSpec
@@ -152,6 +153,13 @@ class StackRequests:
         await self.catalog.require(Key(Kind.STACK, stack))
         owned = sorted(one.key.name for one in (await OwnedWorkloads(self.catalog).of(stack)).values())
         return [one for one in owned if one in only or not only]
+
+    async def defaults_of(self, stack: str) -> Defaults:
+        """The defaults with which the stack's files were read. The old ones if there is no such stack."""
+        stored = await self.catalog.get(Key(Kind.STACK, stack))
+        if stored is None or stored.removed or stored.fault:
+            return OLD_DEFAULTS
+        return stack_of(stored.spec).contents.defaults
 
     async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> StackSurvey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)

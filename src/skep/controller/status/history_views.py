@@ -50,6 +50,7 @@ def history_view(
             newer is not None and _is_restorable(document, revision),
             revision.deploy.restores if revision.deploy else 0,
             revision.person,
+            is_restart=document.restarted is not None and document.restarted.generation == revision.generation,
         )
 
     # Each revision comes with its newer and its older neighbour.

@@ -175,7 +175,7 @@ class RevisionView:
     `restores` is the generation that a stack's rollback returns to, or 0.
 
     `person` is the name that the client gave for its user, unchecked. `commits` are those of the revision's builds,
-    each as `imageCommit` in KeyView.
+    each as `imageCommit` in KeyView. `isRestart` marks the newest restart of a workload.
     """
 
     generation: int
@@ -192,6 +192,7 @@ class RevisionView:
     restores: int = 0
     person: str = ""
     commits: tuple[str, ...] = ()
+    is_restart: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,6 +246,7 @@ class ServicePlanView:
     If the image is a build and changes, the field `Commit` has the commits, as `imageCommit` in KeyView.
     `nextRunSeconds`, `nextRunsSeconds`, `timezone` and `scheduleInWords` are as in PlanView.
     `failedIn`: the deploy brings back an image whose last release failed, in this generation of the stack. Otherwise 0.
+    `scaledTo`: the new number of replicas, or null if that stays.
     """
 
     name: str
@@ -258,6 +260,7 @@ class ServicePlanView:
     failed_in: int = 0
     timezone: str = ""
     schedule_in_words: str = ""
+    scaled_to: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,8 @@ class StackBackupSummary:
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
 
     `setId` and `setSeconds` are of the last good set. `proof` is the result of the last drill that passed, at the wall
-    time `provenSeconds`, and `restoreSeconds` is how long its restore took.
+    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetSeconds` is the time of the
+    backup that it has read.
     """
 
     stack: str
@@ -55,6 +56,7 @@ class StackBackupSummary:
     proof: Proof | None = None
     proven_s: float = 0.0
     restore_s: float = 0.0
+    proven_set_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +69,7 @@ class VolumeView:
     `damage` says why a failed restore keeps its services stopped. `policy` describes the backup policy.
     `backupError` is the error of the last backup, if that has failed. `isBackupLost`: its repository is gone.
     `stackBackups` is set if it is backed up with its stack. `isProven`: the proof is of a backup with this volume.
+    `isSavedAlone`: its last backup is one of the volume alone, and newer than those of its stack.
     """
 
     name: str
@@ -87,6 +90,7 @@ class VolumeView:
     stack_backups: StackBackupSummary | None = None
     is_proven: bool = False
     size_s: float = 0.0
+    is_saved_alone: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -174,13 +174,14 @@ def with_stack(view: VolumeView, record: StackTransferRecord, policy: StackPolic
         view = replace(view, repository=policy.to, policy=policy_text(policy, now_s), backup_error=error)
     for dump in record.newer_dumps:
         if (dump.cluster, dump.volume) == (view.cluster, view.name):
-            return replace(view, backup_s=max(view.backup_s, dump.set_s), is_backup_lost=False)
+            is_alone = view.backup_s > dump.set_s
+            return replace(view, backup_s=max(view.backup_s, dump.set_s), is_backup_lost=False, is_saved_alone=is_alone)
     last = record.last_good or record.lost_backup
     part = next((part for part in last.parts if part.volume == view.name), None) if last else None
     if last is None or part is None or last.cluster != view.cluster:
         return view
     if last.set_s < view.backup_s:
-        return view  # the volume has a newer backup of its own
+        return replace(view, is_saved_alone=True)
     if record.lost_backup:
         return replace(view, is_backup_lost=not view.backup_s)
     size_bytes = view.size_bytes if part.service or part.size_bytes is None else part.size_bytes
@@ -198,5 +199,7 @@ def _summary(record: StackTransferRecord) -> StackBackupSummary:
     if good := record.last_good:
         summary = replace(summary, set_id=good.set_id, set_s=good.set_s)
     if good and (drill := record.last_proof):
-        summary = replace(summary, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s)
+        summary = replace(
+            summary, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s, proven_set_s=drill.set_s
+        )
     return summary

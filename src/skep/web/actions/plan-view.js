@@ -44,7 +44,7 @@ export function planView({ items, cautions, notes }) {
 
 /** @param {string} text */
 export function caution(text) {
-  return h("p", { class: "caution" }, icon("needs-you", "Caution"), h("span", null, text));
+  return h("p", { class: "caution" }, icon("needs-you", "Caution"), h("span", null, message(text)));
 }
 
 /** One line for each noun: `Replicas: 2 to create, 0 to replace`. @param {Plan | undefined} plan */

@@ -1,6 +1,7 @@
 // Converts the server's plans of objects, stacks and drains to one form for display.
 
-import { counted } from "../core/format.js";
+import { domainsOf } from "../core/domains.js";
+import { byName, counted, sum } from "../core/format.js";
 import { store } from "../core/store.js";
 import { duration, timestamp } from "../core/time.js";
 
@@ -49,7 +50,28 @@ export function objectPlan(views) {
     else addObject(plan, view);
     addRemarks(plan, view, views.length > 1 ? `For ${view.key}: ` : "");
   }
+  addOutage(plan, views.flatMap(emptiedServices));
   return plan;
+}
+
+/** The services that a change leaves without a replica. @param {PlanView} view */
+function emptiedServices({ key, effects, stack }) {
+  if (stack) {
+    const emptied = stack.services.filter(({ change, scaledTo }) => change === "removed" || scaledTo === 0);
+    return emptied.map(({ name }) => name);
+  }
+  const [kind, name] = key.split("/");
+  const removed = sum(effects, ({ effect, count }) => (effect === "remove" ? count : 0));
+  const isEmptied = removed > 0 && removed >= (store.services.get(name)?.desired ?? 0);
+  const getsOthers = effects.some(({ effect }) => effect === "create" || effect === "replace");
+  return kind === "workload" && isEmptied && !getsOthers ? [name] : [];
+}
+
+/** Names the domains that go down with these services. @param {Plan} plan @param {string[]} services */
+function addOutage(plan, services) {
+  const domains = domainsOf(store.services.values()).filter(({ service }) => services.includes(service));
+  const names = abbreviated(domains.map(({ name }) => name).sort(byName));
+  if (names.length) plan.cautions.unshift(`This takes ${names.join(", ")} down`);
 }
 
 /** A plan that has only these remarks. @param {Remark[]} remarks */
@@ -107,6 +129,8 @@ export function lifecyclePlan(views) {
     plan.items.push({ name, change, fields: [], effects: [...effects.map(describeEffect), ...notes] });
     for (const { effect, what, count } of effects) addTotal(plan, nounOf(what), effect, count);
   }
+  const stopped = plan.items.filter(({ change }) => change === "stopped").map(({ name }) => name);
+  addOutage(plan, stopped);
   return plan;
 }
 
@@ -148,7 +172,7 @@ function addStack(plan, view, stack) {
   for (const service of services) {
     plan.items.push({
       ...service,
-      effects: [serviceEffect(service, stack.unreachable), service.note, nextRuns(service)],
+      effects: [scaling(service), serviceEffect(service, stack.unreachable), service.note, nextRuns(service)],
     });
   }
   for (const { kind, name, change, fields, note } of stack.objects) {
@@ -160,19 +184,29 @@ function addStack(plan, view, stack) {
   addTotal(plan, "service", "change", stack.totals.configured + stack.totals.adopted);
   addTotal(plan, "service", "remove", stack.totals.removed);
   if (view.change !== "removed") addTotal(plan, "replica", "replace", stack.totals.restarts);
-  for (const { change, replicas } of services) if (change === "removed") addTotal(plan, "replica", "remove", replicas);
+  for (const { change, replicas, scaledTo } of services) {
+    const growth = (change === "removed" ? 0 : (scaledTo ?? replicas)) - replicas;
+    if (growth || change === "removed") addTotal(plan, "replica", growth > 0 ? "create" : "remove", Math.abs(growth));
+  }
+}
+
+/** @param {ServicePlanView} service */
+function scaling({ replicas, scaledTo }) {
+  if (scaledTo === null) return "";
+  if (scaledTo > replicas) return `${counted(scaledTo - replicas, "replica")} to create`;
+  return `${counted(replicas - scaledTo, "replica")} to remove${scaledTo ? "" : ", so none is left"}`;
 }
 
 /**
  * @param {ServicePlanView} service
  * @param {boolean} unreachable
  */
-function serviceEffect({ change, restarts, replicas }, unreachable) {
+function serviceEffect({ change, restarts, replicas, scaledTo }, unreachable) {
   if (unreachable && (change === "configured" || change === "adopted")) return "Restarts are unknown";
   if (restarts) return `${restarts} of ${counted(replicas, "replica")} to replace`;
   if (change === "orphaned") return "Not in the file. It keeps running until it is pruned";
   if (change === "removed") return `${counted(replicas, "replica")} to remove`;
-  return change === "configured" || change === "adopted" ? "No replica is replaced" : "";
+  return (change === "configured" || change === "adopted") && scaledTo === null ? "No replica is replaced" : "";
 }
 
 /** @param {NodeChangeView} change */

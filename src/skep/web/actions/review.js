@@ -91,6 +91,12 @@ export class Review {
     (this.#proposal?.consent ? this.#consent : this.#nameToType ? this.#name : this.#button).focus();
   }
 
+  /** Acts on Enter in a field outside the form: confirms the plan if that is ready, or else leads to the next control. */
+  submit() {
+    if (this.#isReady) this.#confirm();
+    else this.focus();
+  }
+
   /** @param {number} delayMs */
   #plan(delayMs) {
     this.#isPlanning = true;

@@ -36,10 +36,10 @@ async function resumePlan() {
     const acted = stacks.filter(({ action }) => action === "deploy" || action === "remove");
     const plan = objectPlan(acted.flatMap((stack) => stack.plan ?? []));
     const faults = stacks.flatMap(({ name, faults }) => faults.map((fault) => `Stack ${name} fails: ${fault}`));
-    const { cautions, notes } = remarksPlan([...remarks, ...stacks.flatMap((stack) => stack.remarks)]);
+    const { cautions, notes } = remarksPlan(stacks.flatMap((stack) => stack.remarks));
     return {
       items: [{ ...item, facts: { Commit: `${commit.id.slice(0, 8)} ${commit.subject}` } }, ...plan.items],
-      cautions: [hold, ...faults, ...cautions, ...plan.cautions].filter(Boolean),
+      cautions: [hold, ...remarksPlan(remarks).cautions, ...faults, ...cautions, ...plan.cautions].filter(Boolean),
       notes: [...notes, ...plan.notes],
       totals: plan.totals,
     };

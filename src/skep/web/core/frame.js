@@ -7,7 +7,7 @@ import { ATTENTION_LABELS } from "./parts.js";
 import { breadcrumbs, routerEvents } from "./router.js";
 import { hasSource } from "./source.js";
 import { load, save } from "./storage.js";
-import { byUrgency, leadingProblems, store } from "./store.js";
+import { byUrgency, leadingProblems, siteServices, store } from "./store.js";
 import { since } from "./time.js";
 
 const THEMES = ["system", "light", "dark"];
@@ -87,7 +87,7 @@ function drawConnection() {
 function drawTab() {
   const attentions = leadingProblems().map((problem) => problem.attention);
   const urgent = attentions.filter((attention) => attention === "needs-you").length;
-  const dead = deadDomains([...store.services.values()]);
+  const dead = deadDomains(siteServices());
   const isFailing = dead.some((domain) => domain.state === "failing");
   const isBusy = dead.length > 0 || attentions.includes("under-way");
   const state = urgent || isFailing ? "needs-you" : isBusy ? "under-way" : "healthy";
@@ -115,7 +115,7 @@ function announceChanges(signal) {
     wasOnline = store.online;
     if (!change.problems.size) return;
     const added = [...store.problems.values()].filter(({ id, attention }) => known.get(id)?.attention !== attention);
-    const dead = deadDomains([...store.services.values()]);
+    const dead = deadDomains(siteServices());
     const resolved = [...store.resolved.values()].filter((one) => known.has(one.id) && !isPremature(one, dead));
     known = new Map(store.problems);
     const texts = [

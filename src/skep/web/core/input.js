@@ -3,7 +3,7 @@
 import { byId, h, patch } from "./dom.js";
 import { counted } from "./format.js";
 import { replicaAt, STATE_LABELS } from "./parts.js";
-import { currentPath, go, goBack, href } from "./router.js";
+import { currentPath, go, goBack, href, routerEvents } from "./router.js";
 import { store } from "./store.js";
 import { since } from "./time.js";
 
@@ -29,6 +29,7 @@ export function startInput(signal) {
   document.addEventListener("keydown", onKey, { signal });
   document.addEventListener("click", onClick, { signal });
   findField.addEventListener("input", () => findField.value && currentPath() !== "#/" && go("#/"), { signal });
+  routerEvents.addEventListener("stay", clearFind, { signal });
   pauseWhilePressed(signal);
   startTooltip(signal);
 }
@@ -123,7 +124,7 @@ function drawTooltip(target) {
   patch(
     tooltip,
     h("p", null, h("strong", null, replica.id), state, h("span", { class: "dim" }, age, restarts)),
-    replica.error && h("code", null, replica.error),
+    replica.error && h("code", null, replica.errorNode && `on ${replica.errorNode}: `, replica.error),
   );
   const { left, top, bottom } = /** @type {Element} */ (target).getBoundingClientRect();
   const height = tooltip.offsetHeight + TOOLTIP_MARGIN;

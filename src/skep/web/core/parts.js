@@ -139,14 +139,19 @@ export function emptyState(title, ...children) {
   return h("section", { class: "empty-state" }, h("h1", null, title), children);
 }
 
+/** Stands in for data that has not arrived, which must not look like no data. */
+export function loading() {
+  return h("p", { key: "loading", class: "dim loading" }, "Loading…");
+}
+
 /** The name of an event's object, as a link if the object has a screen. @param {{key: string}} event */
 export function eventSubject({ key }) {
   const [kind, name = key] = key.split("/");
   return ["workload", "stack", "group", "source"].includes(kind) ? link(kind, name) : h("b", null, name);
 }
 
-/** The original and the age of a stack that is a sandbox. @param {string} stack */
+/** The kind, the original and the age of a stack that is a sandbox. @param {string} stack */
 export function sandboxNote(stack) {
   const sandbox = store.stacks.get(stack)?.sandbox;
-  return sandbox && h("span", null, `sandbox of ${sandbox.of}, `, since(sandbox.createdSeconds, " old"));
+  return sandbox && h("span", null, `${sandbox.kind} of ${sandbox.of}, `, since(sandbox.createdSeconds, " old"));
 }

@@ -1116,6 +1116,7 @@ export interface ReplicaSummary {
   error: string;
   next: string;
   nextAtSeconds: number;
+  errorNode: string;
 }
 
 export interface RepositoriesBody {
@@ -1201,6 +1202,7 @@ export interface RevisionView {
   restores: number;
   person: string;
   commits: Array<string>;
+  isRestart: boolean;
 }
 
 export interface Revocation {
@@ -1396,6 +1398,7 @@ export interface ServicePlanView {
   failedIn: number;
   timezone: string;
   scheduleInWords: string;
+  scaledTo: number | null;
 }
 
 export interface ServiceSummary {
@@ -1558,6 +1561,7 @@ export interface StackBackupSummary {
   proof: Proof | null;
   provenSeconds: number;
   restoreSeconds: number;
+  provenSetSeconds: number;
 }
 
 export interface StackBackupsView {
@@ -1598,7 +1602,7 @@ export interface StackDeployBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
-  defaults?: "" | "0.6";
+  defaults?: "" | "0.6" | "stored";
   acceptLoss?: Array<string>;
   fill?: Record<string, string>;
   registryAuth?: Record<string, string> | null;
@@ -1662,7 +1666,7 @@ export interface StackPlanBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
-  defaults?: "" | "0.6";
+  defaults?: "" | "0.6" | "stored";
   acceptLoss?: Array<string>;
   fill?: Record<string, string>;
 }
@@ -1982,6 +1986,7 @@ export interface VolumeView {
   stackBackups: StackBackupSummary | null;
   isProven: boolean;
   sizeSeconds: number;
+  isSavedAlone: boolean;
 }
 
 export interface Wait {

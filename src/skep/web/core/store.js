@@ -380,6 +380,11 @@ export function isHealthy(replica) {
   return HEALTHY_STATES.has(replica.state);
 }
 
+/** The services that count for the site's health: all outside sandboxes. */
+export function siteServices() {
+  return [...store.services.values()].filter((service) => !service.inSandbox);
+}
+
 /** One problem for each cause. The others are parts of these. */
 export function leadingProblems() {
   return [...store.problems.values()].filter((problem) => !problem.partOf);

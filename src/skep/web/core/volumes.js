@@ -63,8 +63,10 @@ export function nodeLink({ node, nodeId }) {
 }
 
 /** `backed up 3 h ago`. @param {VolumeView} volume */
-export function lastBackup({ backupSeconds }) {
-  return backupSeconds ? ["backed up ", backupAge(backupSeconds, " ago")] : "no backup";
+export function lastBackup({ backupSeconds, isSavedAlone }) {
+  return backupSeconds
+    ? ["backed up ", backupAge(backupSeconds, " ago"), isSavedAlone && ", without its stack"]
+    : "no backup";
 }
 
 /** The start of a snapshot's ID, as restic shows it. @param {string} id */

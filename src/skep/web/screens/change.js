@@ -5,12 +5,13 @@ import { objectPlan } from "../actions/plan.js";
 import { caution, planView } from "../actions/plan-view.js";
 import { Review } from "../actions/review.js";
 import { pathOf } from "../actions/target.js";
-import { ApiError, get, send } from "../core/api.js";
-import { h, loadStyles, VERBATIM } from "../core/dom.js";
+import { ApiError, send } from "../core/api.js";
+import { h, keep, loadStyles, patch, VERBATIM } from "../core/dom.js";
 import { imageParts, readableImages } from "../core/format.js";
-import { emptyState } from "../core/parts.js";
+import { emptyState, loading } from "../core/parts.js";
 import { go, href, query, setBreadcrumbs } from "../core/router.js";
 import { store } from "../core/store.js";
+import { Resource } from "./details/description.js";
 
 /** @import { Proposal } from "../actions/review.js" */
 /** @import { PlanView, ServiceChangeBody, ServiceFieldsView } from "../core/schema.js" */
@@ -25,65 +26,85 @@ export function render(stack, signal) {
   const title = `Change ${stack}`;
   setBreadcrumbs([{ label: stack, href: href("stack", stack) }, { label: title }]);
   if (store.session?.role !== "admin") return emptyState(title, h("p", null, "Viewers cannot make changes."));
-  const screen = h("div", null);
+  const screen = h("div", null, loading());
   const path = `${pathOf({ kind: "stack", name: stack })}/change`;
+  /** @type {Resource<ServiceFieldsView[]>} */
+  const fields = new Resource(path, show, signal);
+  /** @type {ReturnType<typeof workspace> | undefined} */
+  let form;
 
-  async function start() {
-    try {
-      const rows = /** @type {ServiceFieldsView[]} */ (await get(path, signal)).map(serviceRow);
-      const file = h("a", { class: "button", href: href("apply", `stack/${stack}`) }, "Deploy a stack file…");
-      const header = h("div", { class: "screen-header" }, h("h1", null, title), file);
-      screen.replaceChildren(header, workspace(stack, path, rows, signal));
-      (rows.find(({ name }) => name === query().get("service")) ?? rows[0])?.tag.focus();
-    } catch (error) {
-      if (error instanceof ApiError) screen.replaceChildren(emptyState(title, h("p", null, error.message)));
-      else if (!signal.aborted) throw error;
-    }
+  function show() {
+    const { value: services, error } = fields;
+    if (form) return services && form.follow(services);
+    if (!services)
+      return screen.replaceChildren(emptyState(title, h("p", null, error || `There is no stack ${stack}.`)));
+    const file = h("a", { class: "button", href: href("apply", `stack/${stack}`) }, "Deploy a stack file…");
+    form = workspace(stack, path, signal);
+    screen.replaceChildren(h("div", { class: "screen-header" }, h("h1", null, title), file), form.element);
+    form.follow(services);
+    form.focus(query().get("service"));
   }
 
-  start();
+  store.subscribe(({ all, services }) => {
+    if (all || [...services].some((id) => id.startsWith(`${stack}_`))) fields.refresh();
+  }, signal);
+  fields.refresh();
   return screen;
 }
 
-/** @param {ServiceFieldsView} service */
-function serviceRow({ name, image, count: before }) {
-  const { repository, tag: value } = imageParts(image);
-  const tag = h("input", { ...VERBATIM, "aria-label": `Image tag of ${name}`, value, placeholder: value });
-  const count = h("input", { type: "number", min: "0", required: true, "aria-label": `Replicas of ${name}` });
-  count.value = `${before ?? 0}`;
-  const element = h(
-    "tr",
-    null,
-    h("th", { scope: "row" }, name),
-    h(
-      "td",
-      null,
-      h("div", { class: "change-image" }, h("code", { class: "dim" }, `${readableImages(repository)}:`), tag),
-    ),
-    h("td", null, before === null ? h("span", { class: "dim" }, "no count") : count),
-  );
-  /** @returns {ServiceChangeBody} An empty tag keeps the image. */
-  const change = () => ({
-    name,
-    ...([value, ""].includes(tag.value.trim()) ? {} : { tag: tag.value.trim() }),
-    ...(count.valueAsNumber === (before ?? 0) ? {} : { count: count.valueAsNumber }),
-  });
-  return { name, element, tag, count, change };
+/** The inputs of one service. Each follows the deployed value, unless the user has changed it. */
+class ServiceRow {
+  #deployed = { tag: "", count: "" };
+  #repository = h("code", { class: "dim" });
+  #countCell = h("td", null);
+
+  /** @param {string} name */
+  constructor(name) {
+    this.name = name;
+    this.tag = h("input", { ...VERBATIM, "aria-label": `Image tag of ${name}` });
+    this.count = keep(h("input", { type: "number", min: "0", required: true, "aria-label": `Replicas of ${name}` }));
+    const image = h("td", null, h("div", { class: "change-image" }, this.#repository, this.tag));
+    this.element = keep(h("tr", null, h("th", { scope: "row" }, name), image, this.#countCell));
+  }
+
+  /** @param {ServiceFieldsView} service */
+  follow({ image, count }) {
+    const { repository, tag } = imageParts(image);
+    const deployed = { tag, count: `${count ?? 0}` };
+    if (this.tag.value === this.#deployed.tag) this.tag.value = deployed.tag;
+    if (this.count.value === this.#deployed.count || count === null) this.count.value = deployed.count;
+    this.#deployed = deployed;
+    this.tag.placeholder = tag;
+    patch(this.#repository, `${readableImages(repository)}:`);
+    patch(this.#countCell, count === null ? h("span", { class: "dim" }, "no count") : this.count);
+  }
+
+  /** An empty tag keeps the image. @returns {ServiceChangeBody} */
+  get change() {
+    const [tag, count] = [this.tag.value.trim(), this.count.valueAsNumber];
+    return {
+      name: this.name,
+      ...([this.#deployed.tag, ""].includes(tag) ? {} : { tag }),
+      ...(count === Number(this.#deployed.count) ? {} : { count }),
+    };
+  }
 }
 
 /**
  * @param {string} stack
  * @param {string} path
- * @param {ReturnType<typeof serviceRow>[]} rows
  * @param {AbortSignal} signal
  */
-function workspace(stack, path, rows, signal) {
+function workspace(stack, path, signal) {
+  /** @type {ServiceRow[]} */
+  let rows = [];
+  let followed = "";
   const isValid = () => rows.every(({ count }) => count.validity.valid);
   const review = new Review(
     {
       label: `Change ${stack}`,
       async propose(isConfirming) {
-        const services = rows.map((row) => row.change()).filter((one) => "tag" in one || "count" in one);
+        const services = rows.map((row) => row.change).filter((one) => "tag" in one || "count" in one);
         return isValid() && services.length ? propose(stack, path, services, !isConfirming) : null;
       },
       view(result) {
@@ -96,14 +117,29 @@ function workspace(stack, path, rows, signal) {
     signal,
   );
   const titles = ["Service", "Image", "Replicas"].map((text) => h("th", { scope: "col" }, text));
-  const body = rows.map((row) => row.element);
+  const body = h("tbody", null);
+  /** @param {KeyboardEvent} event */
+  const onkeydown = ({ key, repeat, isComposing }) => key === "Enter" && !repeat && !isComposing && review.submit();
   const source = h(
     "div",
-    { oninput: () => review.update(TYPING_DELAY_MS) },
+    { oninput: () => review.update(TYPING_DELAY_MS), onkeydown },
     h("p", null, "The next deploy of the stack file restores the file's values. To keep a change, edit the file too."),
-    h("table", { class: "change-fields" }, h("thead", null, h("tr", null, titles)), h("tbody", null, body)),
+    h("table", { class: "change-fields" }, h("thead", null, h("tr", null, titles)), body),
   );
-  return h("div", { class: "apply-columns" }, source, review.form);
+  return {
+    element: h("div", { class: "apply-columns" }, source, review.form),
+    /** @param {ServiceFieldsView[]} services */
+    follow(services) {
+      if (JSON.stringify(services) === followed) return;
+      followed = JSON.stringify(services);
+      rows = services.map(({ name }) => rows.find((row) => row.name === name) ?? new ServiceRow(name));
+      for (const [index, row] of rows.entries()) row.follow(services[index]);
+      patch(body, ...rows.map((row) => row.element));
+      review.update();
+    },
+    /** @param {string | null} service */
+    focus: (service) => (rows.find(({ name }) => name === service) ?? rows[0])?.tag.focus(),
+  };
 }
 
 /**

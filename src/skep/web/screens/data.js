@@ -3,7 +3,7 @@
 import { h, loadStyles, patch } from "../core/dom.js";
 import { bytes, capitalized, sortedBy } from "../core/format.js";
 import { message } from "../core/messages.js";
-import { link } from "../core/parts.js";
+import { link, loading } from "../core/parts.js";
 import { setBreadcrumbs } from "../core/router.js";
 import { store } from "../core/store.js";
 import { backupAge } from "../core/time.js";
@@ -73,7 +73,7 @@ export function render(_argument, signal) {
       h("div", { class: "screen-header" }, h("h1", null, "Data")),
       errors.map((error) => h("p", { class: "fault" }, `This list may be incomplete or old: ${error}`)),
       allLosses(ages.value),
-      h("div", { key: "list", class: "detail-main" }, rows && table.draw(rows, tally(rows))),
+      h("div", { key: "list", class: "detail-main" }, rows ? table.draw(rows, tally(rows)) : !list.error && loading()),
       h(
         "p",
         { class: "dim" },
@@ -128,13 +128,16 @@ function place(volume) {
 
 /** @param {Row} row */
 function backupCell({ volume }) {
-  if (volume?.backupSeconds) return backupAge(volume.backupSeconds, " ago");
+  if (volume?.backupSeconds)
+    return [backupAge(volume.backupSeconds, " ago"), volume.isSavedAlone && ", without its stack"];
   return h("span", { class: "badge needs-you" }, volume?.isBackupLost ? "lost" : "none");
 }
 
 /** @param {Row} row */
 function proofCell({ volume }) {
-  return volume?.isProven && volume.stackBackups ? proofText(volume.stackBackups) : h("span", { class: "dim" }, "none");
+  return volume?.isProven && volume.stackBackups
+    ? proofText(volume.stackBackups, volume.backupSeconds)
+    : h("span", { class: "dim" }, "none");
 }
 
 /** A backup or drill from a command can fail without a problem. @param {VolumeView} volume */

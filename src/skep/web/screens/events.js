@@ -15,7 +15,8 @@ export function render(_argument, signal) {
   const list = new EventList(draw, { size: PAGE_EVENTS, namesSubjects: true });
 
   function draw() {
-    patch(element, h("div", { class: "screen-header" }, h("h1", null, "All events")), list.draw(store.events));
+    const header = h("div", { class: "screen-header" }, h("h1", null, "All events"));
+    patch(element, header, h("div", { class: "detail-events" }, list.draw(store.events)));
   }
 
   setBreadcrumbs([{ label: "All events" }]);

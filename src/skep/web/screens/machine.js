@@ -61,7 +61,8 @@ export function render(id, signal) {
 }
 
 /**
- * A machine gets a new ID when it joins a Swarm. Goes to the new ID, and returns whether there is one.
+ * Goes to the present ID of a machine, and returns whether there is one. A machine gets a new ID when it joins a Swarm,
+ * and a typed address may have its name.
  * @param {string} id
  * @param {NodeSummary | undefined} lastSeen
  */
@@ -69,7 +70,9 @@ function followMachine(id, lastSeen) {
   /** @param {NodeSummary} node */
   const idWithoutNode = (node) => `group/${node.group}/${node.machine}`;
   const wanted = lastSeen ? idWithoutNode(lastSeen) : id;
-  const found = [...store.nodes.values()].find((node) => node.machine && idWithoutNode(node) === wanted);
+  const nodes = [...store.nodes.values()];
+  const named = nodes.filter((node) => node.name === id || node.nodeId === id);
+  const found = named.length === 1 ? named[0] : nodes.find((node) => node.machine && idWithoutNode(node) === wanted);
   if (found) location.replace(href("machine", found.id));
   return found !== undefined;
 }

@@ -4,7 +4,7 @@ import { dialogButton } from "../actions/buttons.js";
 import { mayChange } from "../actions/target.js";
 import { h, icon, loadStyles, patch } from "../core/dom.js";
 import { capitalized } from "../core/format.js";
-import { emptyState, link } from "../core/parts.js";
+import { emptyState, link, loading } from "../core/parts.js";
 import { setBreadcrumbs } from "../core/router.js";
 import { commitCode, sourceProblems, syncBadge } from "../core/source.js";
 import { store } from "../core/store.js";
@@ -57,13 +57,14 @@ export function render(_argument, signal) {
       element,
       h("div", { class: "screen-header" }, h("h1", null, "Source"), view && pauseButton(view, () => source.refresh())),
       error && h("p", { key: "error", class: "fault" }, `Cannot load the current state: ${error}`),
-      view && [status(view), h("div", { class: "detail-columns" }, columns)],
+      view ? [status(view), h("div", { class: "detail-columns" }, columns)] : !error && loading(),
     );
   }
 
   store.subscribe((change) => (change.all || change.problems.size || change.stacks.size) && source.refresh(), signal);
   setBreadcrumbs([{ label: "Source" }]);
   source.refresh();
+  draw();
   return element;
 }
 

@@ -4,7 +4,7 @@ import { deleteCopyButton, restoreButton, volumeButtons } from "../actions/volum
 import { h, icon, loadStyles, patch } from "../core/dom.js";
 import { bytes, capitalized } from "../core/format.js";
 import { message } from "../core/messages.js";
-import { emptyState, link } from "../core/parts.js";
+import { emptyState, link, loading } from "../core/parts.js";
 import { onQueryChange, setBreadcrumbs } from "../core/router.js";
 import { runBadge } from "../core/runs.js";
 import { store } from "../core/store.js";
@@ -139,10 +139,15 @@ export function render(argument, signal) {
 
   function draw() {
     const { volume, list, stored, read } = sources;
-    if (!volume) return patch(element, (list.value || list.error || list.notFound) && missing(name, faultsOf(list)));
+    const isLoaded = list.value || list.error || list.notFound;
+    if (!volume) return patch(element, isLoaded ? missing(name, faultsOf(list)) : loading());
     const history = stored.value?.transfers ?? [];
     const known = (read.value ?? stored.value)?.snapshots.map((one) => ({ ...one, volume }));
-    const main = [known && snapshots.draw(known, originOf(read)), stored.value && transfers.draw(history)];
+    const origin = originOf(read);
+    const main = [
+      known ? snapshots.draw(known, known.length > 0 && origin, origin || undefined) : !stored.error && loading(),
+      stored.value && transfers.draw(history),
+    ];
     const side = [
       section("Details", null, properties(details(volume))),
       stackBackups(volume.stackBackups?.stack, [volume]),
@@ -161,6 +166,7 @@ export function render(argument, signal) {
   onQueryChange(() => sources.refresh(), signal);
   setBreadcrumbs([{ label: name }]);
   sources.refresh();
+  draw();
   return element;
 }
 

@@ -3,7 +3,7 @@
 import { objectPlan } from "../../actions/plan.js";
 import { replacesMachines } from "../../actions/proposals.js";
 import { pathOf } from "../../actions/target.js";
-import { get, send } from "../../core/api.js";
+import { ApiError, get, send } from "../../core/api.js";
 import { isStackFile, stackNameIn, toYaml } from "./spec-text.js";
 
 /** @import { Fault, PlanView, RevisionView, StackPlanResult } from "../../core/schema.js" */
@@ -13,6 +13,8 @@ import { isStackFile, stackNameIn, toYaml } from "./spec-text.js";
 /** The file names of the two text boxes, in requests and errors. */
 export const EDITOR_FILE = "editor";
 const VARIABLES_FILE = "Variables";
+/** A name that is no single segment of a path cannot reach the server, which would explain its fault. */
+const NO_SEGMENT = /\/|^\.\.?$/;
 
 /** @type {Map<string, Draft>} */
 const drafts = new Map();
@@ -113,6 +115,9 @@ export class Draft {
 
   /** @param {boolean} cachedImages */
   async #planStack(cachedImages) {
+    if (NO_SEGMENT.test(this.stackName)) {
+      throw new ApiError(422, { error: "The name of a stack must have only letters, digits and - _ ." });
+    }
     const path = pathOf({ kind: "stack", name: this.stackName });
     const texts = [
       { name: EDITOR_FILE, text: this.text },
@@ -126,6 +131,7 @@ export class Draft {
       adopt: this.adopt,
       prune: this.prune,
       compose: this.compose,
+      defaults: "stored",
     };
     const { plan, warnings } = /** @type {StackPlanResult} */ (
       await send("POST", `${path}/plan`, { ...body, cachedImages })

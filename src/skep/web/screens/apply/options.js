@@ -29,9 +29,9 @@ export function optionFields(draft, addFiles) {
     textField(draft, "variables", "Variables", h("textarea", { ...VERBATIM, rows: "3", placeholder: "NAME=value" })),
     h("div", { class: "stack-files" }, h("p", null, "Configs, secrets and env files"), files, addFiles),
   );
-  const prune = checkbox(draft, "prune", "Prune services that are not in the file");
+  const prune = checkbox(draft, "prune", "Prune services that are not in the file (--prune)");
   const compose = checkbox(draft, "compose", "Read the file as Docker Compose does (--compose)");
-  const adopt = checkbox(draft, "adopt", "Adopt what already runs");
+  const adopt = checkbox(draft, "adopt", "Adopt what already runs (--adopt)");
   /** @type {Attachment[]} */
   let listed = [];
   const refresh = () => {

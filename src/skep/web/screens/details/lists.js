@@ -101,9 +101,10 @@ export class Table {
   /**
    * @param {readonly T[]} rows
    * @param {Child} [summary]
+   * @param {string} [empty] Replaces the usual text for no rows, while more may come.
    */
-  draw(rows, summary) {
-    const { title, empty } = this.options;
+  draw(rows, summary, empty = this.options.empty) {
+    const { title } = this.options;
     const isLong = rows.length > PAGE_ROWS || this.#filter !== "";
     const { items, controls } = this.pager.split(isLong ? this.#select(rows) : rows);
     const tools = [h("span", { class: "dim section-summary" }, summary), isLong && this.#filterField(), controls];

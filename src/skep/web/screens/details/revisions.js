@@ -4,7 +4,7 @@ import { actionButton } from "../../actions/buttons.js";
 import { h, icon } from "../../core/dom.js";
 import { counted, readableImages } from "../../core/format.js";
 import { message } from "../../core/messages.js";
-import { link } from "../../core/parts.js";
+import { link, loading } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 import { since } from "../../core/time.js";
 import { section } from "./lists.js";
@@ -51,6 +51,7 @@ export function revisionList(description, pager, progress) {
     TITLES[description.kind],
     controls,
     error && store.online && h("p", { key: "error" }, `Cannot load the history: ${error}`),
+    !description.history.value && !error && store.online && loading(),
     h("ol", { key: "list" }, rows),
     stack && h("p", { key: "stack", class: "revision-hint" }, "To roll back, go to stack ", link("stack", stack), "."),
   );
@@ -94,8 +95,9 @@ function changes(revision, previous) {
  * @param {RevisionView} revision
  * @param {RevisionView | undefined} previous
  */
-function describeUnchanged({ removed, generation, image }, previous) {
+function describeUnchanged({ removed, generation, image, isRestart }, previous) {
   if (removed) return "Deleted";
+  if (isRestart) return "Restarted";
   if (previous && !previous.removed) return "Same spec, applied again";
   const origin = previous || generation === 1 ? "Created" : "Oldest kept revision";
   return image ? `${origin} with ${readableImages(image)}` : origin;

@@ -3,7 +3,7 @@
 import { actionButtons } from "../../actions/buttons.js";
 import { consolePanel, showInConsole } from "../../console/console.js";
 import { h, loadStyles, patch } from "../../core/dom.js";
-import { emptyState } from "../../core/parts.js";
+import { emptyState, loading } from "../../core/parts.js";
 import { onQueryChange, query, setBreadcrumbs } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { EventList } from "./events.js";
@@ -37,7 +37,7 @@ await loadStyles("details");
 
 /** Each part is patched separately, and the buttons and the console are never redrawn. */
 export class DetailScreen {
-  #placeholder = h("div", null);
+  #placeholder = h("div", null, loading());
   #title = h("div", { class: "detail-title" });
   #buttons = h("div", null);
   #status = h("div", null);

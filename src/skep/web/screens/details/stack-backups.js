@@ -28,7 +28,7 @@ export function stackBackups(stack, volumes = []) {
       "Last backup": setId ? [h("code", null, shortId(setId)), " · ", backupAge(setSeconds, " ago")] : "none",
       "Last attempt": backupError && failure(backupError),
       "Last drill": drillError && failure(drillError),
-      [proof === "files restored" ? "Drill passed" : "Proven"]: summary ? proofText(summary) : "never",
+      [proof === "files restored" ? "Drill passed" : "Proven"]: summary ? proofText(summary, setSeconds) : "never",
       Policy: member?.policy,
     }),
     buttons.length > 0 && h("div", { key: "buttons", class: "buttons section-buttons" }, buttons),
@@ -40,8 +40,13 @@ function failure(error) {
   return [h("span", { class: "badge needs-you" }, "failed"), " ", message(error)];
 }
 
-/** `2 d ago · verified, restored in 42 s`. @param {StackBackupSummary} summary */
-export function proofText({ proof, provenSeconds, restoreSeconds }) {
+/**
+ * `2 d ago · verified, restored in 42 s`.
+ * @param {StackBackupSummary} summary
+ * @param {number} backupSeconds The time of the backup that stands beside it.
+ */
+export function proofText({ proof, provenSeconds, provenSetSeconds, restoreSeconds }, backupSeconds) {
+  const earlier = provenSetSeconds < backupSeconds && ", from an earlier backup";
   const shown = proof === "verified" ? "verified, restored" : "files restored";
-  return proof ? [since(provenSeconds, " ago"), ` · ${shown} in ${duration(restoreSeconds)}`] : "never";
+  return proof ? [since(provenSeconds, " ago"), ` · ${shown} in ${duration(restoreSeconds)}`, earlier] : "never";
 }

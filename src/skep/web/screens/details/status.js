@@ -64,7 +64,9 @@ function isHandled({ attention, advice, error }) {
  * @param {ServiceSummary[]} [services]
  */
 export function objectPanel({ kind, name, status: { value: view, error } }, status, services = []) {
-  const problems = [...new Set([...store.problemsOf(kind, name), ...(kind === "workload" ? stackStop(name) : [])])];
+  const problems = [
+    ...new Set([...store.problemsOf(kind, name), ...(kind === "workload" ? inheritedProblems(name) : [])]),
+  ];
   const details = [
     view && [remarks(view.conditions, problems), pendingWork(view, problems), conditions(view.conditions)],
     error && store.online && note("error", `Cannot load the current conditions: ${error}`),
@@ -88,12 +90,11 @@ function withLeads(status) {
   return [...new Map(leads.map((problem) => [problem.id, problem])).values()];
 }
 
-/** A stack that is stopped as a whole has one problem for all its services. @param {string} service */
-function stackStop(service) {
+/** A stack that is stopped or paused as a whole has one problem for all its services. @param {string} service */
+function inheritedProblems(service) {
   const { stack = "", stopped } = store.services.get(service) ?? {};
-  return stopped
-    ? store.problemsOf("stack", stack).filter((one) => one.kind === "stack" && one.reason === "Stopped")
-    : [];
+  const reasons = stopped ? ["Stopped", "Paused"] : ["Paused"];
+  return store.problemsOf("stack", stack).filter(({ kind, reason }) => kind === "stack" && reasons.includes(reason));
 }
 
 /**
@@ -127,12 +128,12 @@ export function readiness(count, noun, state = "ready") {
 
 /**
  * The last error and the next step in a row of a table.
- * @param {{error: string, next: string, nextAtSeconds: number}} item
+ * @param {{error: string, next: string, nextAtSeconds: number, errorNode?: string}} item
  */
-export function errorAndNextStep({ error, next, nextAtSeconds }) {
+export function errorAndNextStep({ error, next, nextAtSeconds, errorNode }) {
   const isScheduled = nextAtSeconds > 0 && store.online;
   return [
-    error && h("code", { key: "error" }, error),
+    error && h("code", { key: "error" }, errorNode && `on ${errorNode}: `, error),
     next && h("p", { key: "next" }, "Next: ", message(next), " ", isScheduled && countdown(nextAtSeconds)),
   ];
 }

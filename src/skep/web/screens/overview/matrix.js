@@ -132,8 +132,9 @@ export class Matrix {
       outageSign(services),
       name,
       " ",
-      h("span", { class: "dim" }, remark, sandbox && [", ", sandbox]),
+      h("span", { class: "dim" }, remark),
       commit,
+      sandbox && [" ", h("p", { class: "dim sandbox-note" }, sandbox)],
     );
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
     return h("tr", { class: "stack-row" }, title, cells, h("td", null));

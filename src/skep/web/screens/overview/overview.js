@@ -6,7 +6,7 @@ import { domainPanel } from "../../core/domain-panel.js";
 import { domainsOf, withFailingRequests, withoutExplanations } from "../../core/domains.js";
 import { findField, focusRow } from "../../core/input.js";
 import { STATE_LABELS, stateSquare } from "../../core/parts.js";
-import { store } from "../../core/store.js";
+import { siteServices, store } from "../../core/store.js";
 import { Fleet } from "./fleet.js";
 import { Excerpt } from "./list-controls.js";
 import { Matrix } from "./matrix.js";
@@ -75,7 +75,7 @@ class OverviewScreen {
     const search = new Search(findField.value);
     // Any change can add or remove search results.
     const changedParts = search.isActive ? undefined : change;
-    const marked = withFailingRequests(domainsOf(store.services.values()), store.problems.values());
+    const marked = withFailingRequests(domainsOf(siteServices()), store.problems.values());
     const domains = withoutExplanations(marked, store.problems.values());
     const found = domains.filter(({ service }) => search.hasService(service));
     patch(this.#summary, summary(domains));

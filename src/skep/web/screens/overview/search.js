@@ -7,6 +7,11 @@ import { store } from "../../core/store.js";
 
 /** @import { ProblemView, ReplicaSummary } from '../../core/schema.js' */
 
+/** A pasted URL stands for its host. @param {string} word */
+function withoutUrlParts(word) {
+  return /^https?:\/\/([^/:?#]+)/.exec(word)?.[1] ?? word;
+}
+
 /** The results for one state of the store. Each word must occur in a replica's service or in its node. */
 export class Search {
   /** @type {Set<string>} */
@@ -22,7 +27,7 @@ export class Search {
   /** @param {string} text */
   constructor(text) {
     this.text = text.trim();
-    this.#words = filterWords(this.text);
+    this.#words = filterWords(this.text).map(withoutUrlParts);
     this.isActive = this.#words.length > 0;
     if (this.isActive) this.#run();
     this.hasNoResults = this.isActive && this.#services.size + this.#nodes.size === 0;
@@ -35,8 +40,9 @@ export class Search {
       if (this.#words.every((word) => text.includes(word))) this.#nodes.add(node.id);
     }
     for (const service of store.services.values()) {
-      const { id, image } = service;
-      const missing = this.#wordsNotIn([id, image, ...domainsOf([service]).map(({ name }) => name)].join(" "));
+      const { id, image, build, previousBuild, imageCommit } = service;
+      const domains = domainsOf([service]).map(({ name }) => name);
+      const missing = this.#wordsNotIn([id, image, build, previousBuild, imageCommit, ...domains].join(" "));
       this.#missingWords.set(id, missing);
       if (!missing.length) this.#services.add(id);
     }

@@ -109,7 +109,7 @@ export class ServiceList {
 function count(kind, id) {
   const services = kind === "stack" ? store.servicesOf(id) : kind === "workload" ? [store.services.get(id)] : [];
   const sandbox = kind === "stack" && sandboxOf(id);
-  const age = sandbox && h("span", { class: "dim" }, since(sandbox.createdSeconds, " old"), " ");
+  const age = sandbox && h("span", { class: "dim" }, `${sandbox.kind}, `, since(sandbox.createdSeconds, " old"), " ");
   return [age, outageSign(services), readyCount(kind, id)];
 }
 

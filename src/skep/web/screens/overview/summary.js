@@ -3,7 +3,7 @@
 import { h } from "../../core/dom.js";
 import { domainVerdict } from "../../core/domains.js";
 import { allOf, counted, sum } from "../../core/format.js";
-import { leadingProblems, store } from "../../core/store.js";
+import { leadingProblems, siteServices, store } from "../../core/store.js";
 
 /** @import { Child } from '../../core/dom.js' */
 /** @import { Domain } from '../../core/domains.js' */
@@ -11,7 +11,7 @@ import { leadingProblems, store } from "../../core/store.js";
 
 /** With domains, the verdict on them comes first. @param {Domain[]} domains */
 export function summary(domains) {
-  const services = [...store.services.values()].filter((service) => !service.inSandbox);
+  const services = siteServices();
   const totals = [replicaTotal(services), nodeTotal(), raftTotal()].filter(Boolean);
   const verdicts = domains.length
     ? [h("h1", null, domainVerdict(domains)), h("p", { class: "services-verdict" }, verdictWithStops(services))]
