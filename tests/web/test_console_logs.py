@@ -261,3 +261,10 @@ def test_a_slow_log_does_not_look_empty(page: Page, site: Site) -> None:
     site.open(page, "#/service/web")
     expect(page.locator(".console-status")).to_contain_text("Trying again")
     expect(page.locator(".log-note")).to_have_text("Loading…")
+
+
+def test_a_silent_container_does_not_look_slow(page: Page, site: Site) -> None:
+    [replica] = site.call(site.core.replicas.running, "shop_db")
+    site.call(site.call(site.engines.log_of, replica.container).entries.clear)
+    site.open(page, "#/service/shop_db")
+    expect(page.locator(".log-note")).to_have_text("No output yet.")

@@ -1698,8 +1698,8 @@ class StackBackupSummary(TypedDict):
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
 
     `setId` and `setSeconds` are of the last good set. `proof` is the result of the last drill that passed, at the wall
-    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetSeconds` is the time of the
-    backup that it has read."""
+    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetId` names the backup that it
+    has read."""
 
     stack: str
     transfer: StackTransfer | None
@@ -1710,7 +1710,7 @@ class StackBackupSummary(TypedDict):
     proof: Proof | None
     provenSeconds: float
     restoreSeconds: float
-    provenSetSeconds: float
+    provenSetId: str
 
 class StackBackupsView(TypedDict):
     """The backups and the kept transfers of a stack, newest first.

@@ -43,8 +43,8 @@ class StackBackupSummary:
     """The backups of a stack. `transfer` is the running one. An error is that of the last attempt, if it has failed.
 
     `setId` and `setSeconds` are of the last good set. `proof` is the result of the last drill that passed, at the wall
-    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetSeconds` is the time of the
-    backup that it has read.
+    time `provenSeconds`, and `restoreSeconds` is how long its restore took. `provenSetId` names the backup that it
+    has read.
     """
 
     stack: str
@@ -56,7 +56,7 @@ class StackBackupSummary:
     proof: Proof | None = None
     proven_s: float = 0.0
     restore_s: float = 0.0
-    proven_set_s: float = 0.0
+    proven_set_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,6 +200,6 @@ def _summary(record: StackTransferRecord) -> StackBackupSummary:
         summary = replace(summary, set_id=good.set_id, set_s=good.set_s)
     if good and (drill := record.last_proof):
         summary = replace(
-            summary, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s, proven_set_s=drill.set_s
+            summary, proof=drill.proof, proven_s=drill.ended_s, restore_s=drill.restore_s, proven_set_id=drill.set_id
         )
     return summary

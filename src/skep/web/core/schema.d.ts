@@ -1561,7 +1561,7 @@ export interface StackBackupSummary {
   proof: Proof | null;
   provenSeconds: number;
   restoreSeconds: number;
-  provenSetSeconds: number;
+  provenSetId: string;
 }
 
 export interface StackBackupsView {

@@ -128,8 +128,8 @@ function place(volume) {
 
 /** @param {Row} row */
 function backupCell({ volume }) {
-  if (volume?.backupSeconds)
-    return [backupAge(volume.backupSeconds, " ago"), volume.isSavedAlone && ", without its stack"];
+  const alone = volume?.isSavedAlone && h("p", { class: "dim" }, "without its stack");
+  if (volume?.backupSeconds) return [backupAge(volume.backupSeconds, " ago"), alone];
   return h("span", { class: "badge needs-you" }, volume?.isBackupLost ? "lost" : "none");
 }
 

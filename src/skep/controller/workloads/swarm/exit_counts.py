@@ -14,7 +14,7 @@ _Series = tuple[Place, str]
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """`listed` has the exited tasks of the last observation by ID, and `dropped` counts the earlier ones."""
+    """The exits of one workload: those `listed` in the last observation by task ID, and a count of earlier ones."""
 
     listed: Mapping[str, _Series]
     dropped: Counter[_Series]

@@ -145,7 +145,7 @@ export class LogsTab {
    */
   #missesSavedLines(services) {
     const hasGap = this.#lastEventId !== "" && (!this.#isReading || this.#warnings.size > 0);
-    return hasGap && services.some((id) => store.services.get(id)?.ready === 0);
+    return hasGap && services.some((id) => store.replicasOf(id).every(({ node }) => !node));
   }
 
   #firstTail() {

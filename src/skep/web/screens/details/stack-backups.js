@@ -45,8 +45,9 @@ function failure(error) {
  * @param {StackBackupSummary} summary
  * @param {number} backupSeconds The time of the backup that stands beside it.
  */
-export function proofText({ proof, provenSeconds, provenSetSeconds, restoreSeconds }, backupSeconds) {
-  const earlier = provenSetSeconds < backupSeconds && ", from an earlier backup";
+export function proofText({ proof, provenSeconds, provenSetId, restoreSeconds, setId, setSeconds }, backupSeconds) {
+  const isEarlier = provenSetId !== setId || setSeconds < backupSeconds;
+  const earlier = isEarlier && h("p", { class: "dim" }, "from an earlier backup");
   const shown = proof === "verified" ? "verified, restored" : "files restored";
   return proof ? [since(provenSeconds, " ago"), ` · ${shown} in ${duration(restoreSeconds)}`, earlier] : "never";
 }
