@@ -174,7 +174,6 @@ class ServiceBackend:
             record = completions.on_swarm(record, (await self._clusters.state(cluster)).id)
         if asked.restarted and asked.restarted.reruns_after(record.observed_generation):
             record = completions.forgotten(record)
-        owner_probes = None if document.removed else self._owner_probes
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
         pins_image = not (hold or document.removed) and is_due(asked, record, spec.image)
@@ -184,7 +183,7 @@ class ServiceBackend:
         workload = ServiceWorkload(
             spec,
             cluster,
-            Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes),
+            self._owner(document),
             engine,
             rendered={},
             adopt=document.adopt,
@@ -215,6 +214,10 @@ class ServiceBackend:
         )
         resolved = await self._with_pins(document, resolved, prepared.actuator)
         return self._with_fills(document, resolved, prepared.actuator)
+
+    def _owner(self, document: SpecDocument) -> Owner:
+        probes = None if document.removed else self._owner_probes
+        return Owner(self._controller, document.uid, frozenset(document.lives), document.generation, probes)
 
     async def _with_hold(
         self,
