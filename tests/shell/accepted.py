@@ -140,6 +140,7 @@ STRINGS = {
     "A message or a help text": [
         "cli/commands/systemd_unit.py:INSTALL_FOR_SYSTEM",
         "cli/commands/systemd_unit.py:INSTALL_FOR_USER",
+        "cli/inputs/add_sandbox.py:_report",
         "infrakit/programs/instance_file.py:main",
         "installation/projects/passwords.py:_remainders",
         "planner/installation/closed_ports.py:_saving_advice",
@@ -149,6 +150,7 @@ STRINGS = {
         "specs/compose/dumps.py:_check_commands",
         "specs/compose/dumps.py:_check_variables",
         "specs/compose/sample_values.py:_written_warnings",
+        "specs/compose/sandboxes.py:_settings",
         "specs/compose/short_syntax.py:command",
         "specs/compose/sops.py:file_advice",
         "specs/compose/sops.py:stack_file_advice",
@@ -162,6 +164,7 @@ STRINGS = {
         "installation/hosts/server_access.py:_host_block",
         "installation/projects/journal.py:__init__",
         "installation/proxy_stack.py:_STACK",
+        "installation/sandbox_sketch.py:_HEADING",
         "installation/scaffold.py:_ENCRYPT",
         "installation/scaffold.py:_MACHINES",
         "installation/scaffold.py:_SETTINGS",
