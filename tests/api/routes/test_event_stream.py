@@ -62,6 +62,7 @@ def test_each_event_comes_with_its_number(server: Running, front: FrontDouble) -
             "seq": 1,
             "atSeconds": 11.0,
             "key": "workload/web",
+            "isRoutine": False,
             "reason": "Missing",
             "message": "act 1",
         }

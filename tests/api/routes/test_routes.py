@@ -262,7 +262,14 @@ def test_names_are_taken_as_they_are_escaped(server: Running) -> None:
 def test_events_come_from_a_number_on(server: Running, front: FrontDouble) -> None:
     front.log = [Event(n, 10.0 + n, "workload/web", "Missing", f"act {n}") for n in (1, 2, 3)]
     assert server.request("GET", "/v1/events?since=2")[1] == [
-        {"seq": 3, "atSeconds": 13.0, "key": "workload/web", "reason": "Missing", "message": "act 3"}
+        {
+            "seq": 3,
+            "atSeconds": 13.0,
+            "key": "workload/web",
+            "reason": "Missing",
+            "message": "act 3",
+            "isRoutine": False,
+        }
     ]
     assert server.request("GET", "/v1/events?since=3&wait_s=0.05") == (200, [])
 

@@ -12,6 +12,7 @@ from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.model.doctor.doctor import Check, Finding
 from skep.model.domains.proxy_settings import FILES_FLAG, QUICK_RELOAD_FLAG
 from skep.model.remarks import Severity
+from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.spec import StackSpec
 from skep.model.views.views import Caller, DrainEffectView, StackPlanView
 from skep.planner.doctor.problems import open_findings
@@ -165,7 +166,10 @@ async def test_an_allow_list_with_the_gateway_is_a_problem_over_ipv6(site):
 
 
 SUBNET = "    name: proxy\n    ipam: {config: [subnet: 10.92.0.0/24]}\n"
-WITH_SUBNET = NEW.replace("    name: proxy\n", SUBNET)
+INTERNAL = "    internal: true\n"
+WITH_SUBNET = NEW.replace("    name: proxy\n", SUBNET).replace(
+    INTERNAL, f"{INTERNAL}    ipam: {{config: [subnet: 10.93.0.0/24]}}\n"
+)
 """A simulated Swarm assigns no subnet, which would fail the checkup."""
 
 
@@ -229,6 +233,7 @@ async def follow_suggestion(site: Site, text: str) -> dict[str, Any]:
 async def test_the_suggested_lines_give_an_older_proxy_the_transports(site):
     edited = await follow_suggestion(site, PROXY_0_7)
     stock = yaml.safe_load(NEW.replace("ops@example.test", "ops@example.org"))["services"]["traefik"]
+    stock["networks"].remove(SANDBOXES_NETWORK)  # no running service needs it
     assert edited | {"command": sorted(edited["command"])} == stock | {"command": sorted(stock["command"])}
 
 
@@ -258,7 +263,7 @@ async def test_a_proxy_with_variables_gets_no_lines_of_flags(site):
     [suggestion] = (await site.core.doctor.examine("managers")).suggestions
     instruction, _, lines = suggestion.partition("\n")
     assert f"or their variables: {QUICK_RELOAD_FLAG} {FILES_FLAG}." in instruction
-    assert set(yaml.safe_load(lines)["services"]["traefik"]) == {"dns_opt", "configs"}
+    assert set(yaml.safe_load(lines)["services"]["traefik"]) == {"dns_opt", "dns_search", "configs"}
 
 
 @with_site(1)
