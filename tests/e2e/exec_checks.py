@@ -128,6 +128,7 @@ def a_shell_ends_with_the_server(skep: Skep, name: str) -> None:
         skep.start()
         assert last_outcome(skep) in (outcome, outcome + LEFT_RUNNING)  # a busy host may outlast the shutdown's grace
         skep.await_converged()
+        eventually(lambda: re.findall(r"root +vi$", skep.run("exec", name, "ps", text=""), re.MULTILINE), [])
     _, traceback, rest = skep.log.read_text().partition("Traceback")
     assert not traceback, rest
 

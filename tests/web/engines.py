@@ -4,8 +4,10 @@ from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.operations.node_engines import Replica
+from skep.controller.unsaved.search import CONTAINER as SEARCH_CONTAINER
 from skep.model.docker.engine import Compute, Container, Node, Task, UseCounters
 from skep.model.docker.exec import ExecRequest
+from skep.model.json import JsonObject
 from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions
 from tests.fakes.engine_calls import Filters
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
@@ -28,6 +30,8 @@ class ConsoleEngines:
         """By container, if it differs from CONTAINER_USE."""
         self.counted: dict[str, tuple[float, int]] = {}
         """The time and the CPU counter of each container's last reading."""
+        self.searches: set[str] = set()
+        """The containers that search for data outside volumes. They have no console."""
         self.make_process: Callable[[ExecRequest], EchoProcess] = EchoProcess
 
     def engine(self, endpoint: str) -> "ConsoleEngine":
@@ -66,6 +70,12 @@ class ConsoleEngine(AloneEngine):
         ids -= {container.id for container in listed}
         return [*listed, *(Container(id, id, "", "running", {}, 0.0) for id in sorted(ids))]
 
+    async def create_container(self, name: str, body: JsonObject) -> str:
+        id = await super().create_container(name, body)
+        if name == SEARCH_CONTAINER:
+            self._engines.searches.add(id)
+        return id
+
     async def container_use(self, container: str) -> Compute:
         return self._engines.uses.get(container, CONTAINER_USE)
 
@@ -78,7 +88,7 @@ class ConsoleEngine(AloneEngine):
         return UseCounters(cpu_ns, use.memory_bytes)
 
     def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
-        if id in self._engines.world.restic.logs:
+        if id in self._engines.world.restic.logs or id in self._engines.searches:
             return super().logs(id, options, task=task)
         self._engines.log_of(id)
         return self._engines.logs.logs(id, options)
