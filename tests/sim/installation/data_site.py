@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import os
 import re
 import shlex
 import shutil
@@ -63,6 +64,9 @@ class _Stream(io.StringIO):
     def isatty(self) -> bool:
         return self._is_terminal
 
+    def fileno(self) -> int:
+        return -1
+
 
 def run(admin: Admin, command: str, *, answer: str = "y", is_terminal: bool = True) -> Shown:
     """Run a command line, and return the screen with its scrollback. A pipe has no width."""
@@ -75,6 +79,7 @@ def run(admin: Admin, command: str, *, answer: str = "y", is_terminal: bool = Tr
     keyboard = SimpleNamespace(isatty=lambda: is_terminal, buffer=SimpleNamespace(readline=read_answer))
     with pytest.MonkeyPatch.context() as patch, redirect_stdout(stream), redirect_stderr(stream):
         patch.setattr("sys.stdin", keyboard)
+        patch.setattr(os, "get_terminal_size", lambda _: os.terminal_size((COLUMNS, 40)))
         patch.setattr(log, "write", lambda _: None)  # the simulated server shares stderr with the command
         patch.setattr(main, "find_client", lambda _: admin)
         for name, value in {"COLUMNS": str(COLUMNS), "NO_COLOR": "1", "TERM": "xterm"}.items():

@@ -56,8 +56,8 @@ def test_scheduled_runs_are_counted_and_verbose_lists_them(admin: Admin, command
 
     short = shown(admin, command)
     count = scheduled(shown(admin, f"{command} --verbose"))
-    assert scheduled(short) == 0
-    assert f"--verbose adds {count} successful runs of the schedule." in short.rows
+    assert (scheduled(short), short.text.count("the snapshot is empty")) == (1, 1)  # the first run precedes the data
+    assert f"--verbose adds {count - 1} successful runs of the schedule." in short.rows
     assert scheduled(run(admin, command, is_terminal=False)) == count
 
 
