@@ -65,7 +65,8 @@ def test_a_server_stopped_by_its_health_check_is_one_alert(swarm: World, hook: W
     assert len(stack.tasks("running")) == 1
     eventually(lambda: len(alerts(hook, "shop", "resolved")), 1)
     [alert] = alerts(hook, "shop")
-    assert alert["error"] == "shop_web.1 exited with code 0, or was stopped because its health check failed"
+    cause = "shop_web.1 exited with code 0, or was stopped because its health check failed"
+    assert alert["error"] == f"{cause} (last health check: exit code 1)"
 
 
 def test_a_job_that_can_no_longer_start_is_one_alert(swarm: World, hook: Webhook, tmp_path: Path) -> None:

@@ -49,7 +49,9 @@ def apply_in_page(page: Page, text: str, planned: str) -> None:
     page.locator("#apply").click()
     page.get_by_label("Spec or stack file").fill(text)
     expect(page.get_by_role("group", name="Plan")).to_contain_text(planned)
-    page.locator(".plan-footer [type=submit]").click()
+    submit = page.locator(".plan-footer [type=submit]:visible")
+    submit.click()
+    expect(submit).to_have_count(0)  # the server has accepted it
 
 
 def commands(world: World, service: str) -> list[str]:
