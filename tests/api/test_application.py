@@ -68,7 +68,7 @@ async def test_other_requests_run_while_a_long_list_of_events_is_sent(front: Fro
     assert not listing.done()
     body = b"".join(message["body"] for message in (await listing)[1:])
     first: dict[str, Any] = {"seq": 1, "atSeconds": 1.5, "key": "workload/web", "reason": "Missing", "message": "é"}
-    assert json.loads(body) == [{**first, "seq": seq} for seq in range(1, count + 1)]
+    assert json.loads(body) == [{**first, "seq": seq, "isRoutine": False} for seq in range(1, count + 1)]
     assert body.endswith(b"]\n")
 
 
