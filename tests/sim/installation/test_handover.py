@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -158,6 +159,14 @@ def test_a_folder_that_lacks_a_deployed_commit_cannot_drop_the_source(synced: Te
         leader.preview_machines(SERVERS, [], [A, B, C])
     pulled.add(synced.git.branches["main"])
     assert "stop following" in leader.preview(SERVERS, [], [A, B, C], is_final=True).sections["Source"][0]
+
+
+def test_a_check_of_the_commits_that_fails_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    client = Mock(**{"get.side_effect": CommandError("no server leads")})
+    Handover().require_pull(client)
+    assert (
+        "cannot check whether this install undoes commits of a git source: no server leads" in capsys.readouterr().out
+    )
 
 
 def test_a_pull_rolls_out_a_moved_tag_beside_the_source(synced: Team) -> None:

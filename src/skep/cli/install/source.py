@@ -143,8 +143,9 @@ class Handover:
         """
         try:
             view = source_of(client) if client and not self.options else None
-        except CommandError:
-            return  # the install may be the repair of the servers
+        except CommandError as error:  # the install may be the repair of the servers
+            say(plain(f"warning: cannot check whether this install undoes commits of a git source: {error}"))
+            return
         commits = {stack["commit"] for stack in view["stacks"]} if view else set()
         if lacked := sorted(short(commit) for commit in commits if not self.has_commit(commit)):
             raise RefusedError(
