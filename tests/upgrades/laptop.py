@@ -19,9 +19,10 @@ from skep.installation.key_rotation import plan_rotation, rotate
 from skep.installation.scaffold import NewHost, Scaffold
 from skep.installation.secrets import Secrets, previous_files
 from skep.installation.server_settings import read_settings
-from skep.installation.stack_files import read_records, read_stacks
+from skep.installation.stack_files import read_records, read_stacks, sandbox_names, sandbox_reader
 from skep.model.builds.build_record import BuildRecord, encode_records
 from skep.model.folder import BUILDS_FILE, GENERATED_FILE
+from skep.specs.canonical import from_json, to_json
 from skep.specs.compose.folder import FolderStack
 from skep.specs.endpoints import SshTarget
 from tests.upgrades.written import STACK_FILES, stack_file
@@ -41,7 +42,9 @@ It lacks the `STACK_FILES`, and the `SOURCE`, which overrides `build_record`.
 CENTURY_DAYS = 36_500
 
 TOP_SETTINGS = """\
+alerts = false
 builder = "192.0.2.12"
+log_days = 30
 firewall_allow = ["10.1.0.0/24", "2001:db8::1"]
 tls_listen = ":2476"
 """
@@ -203,8 +206,22 @@ ADD_RECORD = AddRecord(
     answers={"files": ["compose.yaml"]},
     versions={"project.yaml": version_of(INCLUDED.encode())},
     secrets={"env": ".env.production", "password": "password.txt"},
+    supplied={"web": {"DB_PASSWORD": "${DB_PASSWORD}"}},
 )
 ORIGINS = {"project.yaml": Origin("../../../layered/compose.yaml", digest_of(INCLUDED.encode()), is_included=True)}
+STAGING = """\
+x-skep:
+  sandbox_of: layered
+  inherit: [env]
+  password: ${SANDBOX_PASSWORD}
+  previews: 5
+services:
+  web:
+    x-skep:
+      domain: ${COMPOSE_PROJECT_NAME}.dev.example.org
+      outside: true
+"""
+"""A sandbox, which has a secret of its own in place of the original's `password`."""
 WITH_FILES = stack_file(
     {"image": "app:${TAG}", "configs": ["ca"], "x-skep": {"url": "https://shop.example.org", "ca_file": "ca.pem"}},
     configs={"ca": {"file": "ca.pem"}},
@@ -239,6 +256,7 @@ def write(home: Path) -> None:
         "site/compose.yaml": json.dumps(WITH_FILES),
         "site/.env": "TAG=3\n",
         "site/ca.pem": trustme.CA().cert_pem.bytes().decode(),
+        "staging/compose.yaml": STAGING,
     }
     for name, text in files.items():
         (folder.stacks_path / name).parent.mkdir(exist_ok=True)
@@ -247,6 +265,8 @@ def write(home: Path) -> None:
     (folder.path / BUILDS_FILE).write_bytes(encode_records(records))
     encrypt_env(_unlock(home), "notes", replace=False)
     _unlock(home).put("project@env", b'TOKEN="two words"  # a comment\n')
+    _unlock(home).put("staging@env", f"SANDBOX_PASSWORD={PASSWORD}\n".encode())
+    _unlock(home).put("staging.password", b"its own")
 
 
 def rotate_key(home: Path) -> None:
@@ -302,11 +322,24 @@ def facts(home: Path) -> dict[str, object]:
         "defaults": asdict(secrets.folder.marker.defaults),
         "firewall": asdict(settings.firewall),
         "records_on_servers": settings.records_on_servers,
+        "log_days": settings.log_days,
+        "switches": settings.switches,
+        "sandboxes": _sandboxes(secrets),
         "previous": [secrets.decrypt(file).decode() for file in previous_files(secrets.folder, "env")],
         "projects": {file.parent.name: _project(file) for file in generated},
         UNROTATED: facts(home / UNROTATED) if (home / UNROTATED).exists() else None,
     }
     return json.loads(json.dumps(found))  # a recording has lists in place of tuples
+
+
+def _sandboxes(secrets: Secrets) -> dict[str, str]:
+    """The stored text of each staging, and of one of its previews, after it was read back."""
+    found = {}
+    for source in sandbox_names(secrets.folder):
+        for name in (source, f"{source}-pr-1"):
+            (stack,) = sandbox_reader(secrets.folder, secrets, source, name)()
+            found[name] = to_json(from_json(to_json(stack.spec))).decode()
+    return found
 
 
 def _project(generated: Path) -> dict[str, object]:

@@ -29,7 +29,7 @@ from tests.engines import restic
 from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.ports import reserved_port
-from tests.upgrades import golden, laptop, stored
+from tests.upgrades import golden, kept_logs, laptop, stored
 from tests.upgrades.recorded import CONTENTS, CONTROLLER, HOME, digest, folder_of, observed
 from tests.upgrades.scenario import ROUTES, User, play
 
@@ -106,6 +106,7 @@ def record(commit: str, target: Path) -> None:
         _write(target / "snapshots.json", _snapshots())
     (target / "specs.jsonl").write_text(golden.lines())
     _write(target / "samples.json", stored.encoded())
+    kept_logs.record(target)
 
 
 def _server(host: HostEngine, own: HostEngine, peer: str) -> Server:

@@ -83,6 +83,7 @@ def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     """Stacks arrive as from `skep install`, and each gets a set with a dump and a proof. The restore marks its node.
 
     The set of `notes` also saves its build. The servers keep its record, and save that as a release.
+    A rescue runs on that set.
     The folder's key is rotated after the deliveries, which must stay current.
     """
     laptop.write(home := user.skep.state / "laptop")
@@ -100,6 +101,7 @@ def _deliver_and_back_up(user: User, own: HostEngine) -> None:
     for name in laptop.DELIVERED:
         for command in (["backup"], ["drill"], ["restore", "--yes", "--no-save"]):
             user.skep.run("stack", *command, name, *WAIT)
+    user.skep.run("stack", "restore", "notes", "db", "--as", "rescue", "--yes", *WAIT)
     laptop.rotate_key(home)
     user.secrets |= dict.fromkeys(own.docker("secret", "ls", "--quiet").split(), laptop.PASSWORD)
 

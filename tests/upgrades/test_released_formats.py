@@ -13,7 +13,7 @@ from skep.planner.render import container_spec, service_spec
 from skep.specs.canonical import from_json, to_json
 from skep.store import documents
 from tests.fakes.tasks import with_defaults
-from tests.upgrades import laptop, stored
+from tests.upgrades import kept_logs, laptop, stored
 from tests.upgrades.golden import image_of, keyed_hash, lines, made_of, names_of
 from tests.upgrades.recorded import RECORDED, RELEASES, told_by
 
@@ -103,6 +103,16 @@ def test_a_repository_keeps_its_sets_builds_and_releases(release: str) -> None:
     """A rebuild knows them only from the tags of their snapshots."""
     recorded = json.loads((RELEASES / release / "snapshots.json").read_text())
     assert stored.lost(recorded["listed"], stored.listed(recorded["snapshots"]), "listing") == []
+
+
+@pytest.mark.parametrize("release", [*sorted(file.parent.name for file in RELEASES.glob("*/logs.json")), "next"])
+def test_kept_logs_stay_readable(release: str, tmp_path: Path) -> None:
+    recording = tmp_path if release == "next" else RELEASES / release
+    if release == "next":
+        kept_logs.record(recording)
+    recorded = json.loads((recording / "logs.json").read_text())
+    assert all(recorded.values())
+    assert stored.lost(recorded, kept_logs.facts(recording), "logs") == []
 
 
 def test_the_next_recording_has_every_kind_of_document() -> None:

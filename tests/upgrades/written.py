@@ -238,6 +238,16 @@ STACK_FILES: Sequence[Mapping[str, object]] = [
     stack_file({"x-skep": DOMAIN | {"scheme": "https"}}),
     stack_file({**MYSQL, "x-skep": {"database": "mysql"}}, **USUAL_SETS),
     stack_file({**MYSQL, "environment": WITHOUT_ROOT, "x-skep": {"database": "mysql"}}, **USUAL_SETS),
+    stack_file({"x-skep": {"release": "migrate --all"}}),
+    stack_file({"x-skep": DOMAIN | {"password": "protects-nothing-at-all"}}),
+    stack_file({"x-skep": {"domain": "shop.example.org/hooks", "port": 80, "open_path": True}}),
+    stack_file({"volumes": ["/srv/cache:/cache"], "x-skep": {"unsaved": ["/cache"]}}, **USUAL_SETS),
+    stack_file({"environment": {"ADMIN_PASSWORD": "changeme"}}, **{"x-skep": {"keep_samples": ["ADMIN_PASSWORD"]}}),
+    stack_file({}, **{"x-skep": {"backup": False}}),
+    stack_file({}, **{"x-skep": {"backup": {"to": "offsite", "schedule": False, "drill": False}}}),
+    stack_file({}, {"x-skep": {"disposable": False}}),
+    stack_file({"image": "rabbitmq:4", "volumes": ["data:/var/lib/rabbitmq"]}),
+    stack_file({"ports": [{"target": 5432, "published": 5432, "mode": "ingress"}]}),
 ]
 """The keys of `x-skep`. The scenario has `encrypted`, which needs a file, and `laptop.py` has `compose`.
 
