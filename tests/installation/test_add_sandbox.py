@@ -10,6 +10,7 @@ import pytest
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.installation.stack_files import sandbox_reader
 from skep.model.domains.passwords import PASSWORD_VARIABLE, password_digest
+from skep.model.errors import InvalidError
 from tests.cli.shell import run_skep
 from tests.installation.folders import contents
 from tests.installation.projects import DOMAIN, Site, compose
@@ -40,7 +41,7 @@ class Sandboxed(Site):
         SHOP.parent.mkdir(exist_ok=True)
         SHOP.write_text(text)
         for name, value in secrets.items():
-            self.secrets.put({"env": "shop@env", "mail": "mail.env"}.get(name, name), value.encode())
+            self.secrets.put({"env": "shop@env", "mail": "mail.env"}.get(name, name), value.encode(), replace=True)
 
     def with_values(self):
         self.shop(
@@ -116,6 +117,41 @@ def test_a_terminal_asks_about_each_value(site):
     assert site.environment() == {"SMTP": "", "STRIPE": "a $b #c", "ZONE": "UTC"}
     assert site.environment("db")["POSTGRES_PASSWORD"] == "live-db"
     assert re.fullmatch(b"[0-9a-f]{32}", site.sandbox().secrets[0].content)
+
+
+def test_switches_share_one_question_and_empty_values_need_none(site):
+    env = "DEBUG=False\nPORT=8000\nTLS=on\nA=1\nB=0\nC=2\nPIN_CODE=1234567\nDB_PASSWORD=4711\nSMTP=\nSMS=''\n"
+    site.shop("services: {web: {image: a, env_file: .env}}", env=env)
+    site.type("y", "e", "e")
+    assert re.findall(r"(\d/\d) Variable (\w+)", site.copy()) == [("1/2", "DB_PASSWORD"), ("2/2", "PIN_CODE")]
+    assert site.environment().items() >= {"DEBUG": "False", "PORT": "8000", "SMTP": "", "DB_PASSWORD": ""}.items()
+    assert "\n    - DEBUG\n" in STAGING.read_text()
+
+
+def test_switches_can_be_answered_one_by_one(site):
+    site.shop("services: {web: {image: a, env_file: .env}}", env="A=1\nB=0\n")
+    site.type("n", "i", "e")
+    site.copy()
+    assert site.environment() == {"A": "1", "B": ""}
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("value", ["live-mail", '"" # was live-mail', "\nSMTP=live-mail", '"\nlive-mail"'])
+def test_an_empty_value_is_withheld_once_the_original_sets_it(site, value):
+    web = "services: {web: {image: a, env_file: .env}}"
+    site.shop(web, env="SMTP=\n")
+    assert "cannot be deployed" not in site.copy()
+    site.shop(web, env=f"SMTP={value}\n")
+    with pytest.raises(InvalidError, match="lacks SMTP"):
+        site.sandbox()
+
+
+def test_an_address_with_a_path_gets_its_domain_only_by_consent(site):
+    web = "{image: a, env_file: .env, x-skep: {domain: shop.test, port: 80}}"
+    site.shop(f"services: {{web: {web}}}", env="HOOK=https://shop.test/live-token\nPING=https://shop.test/ping/\n")
+    site.type("e", "i")
+    assert "got the sandbox's domain: PING." in site.copy(*OWN_DOMAIN)
+    assert site.environment(name="pr").items() >= {"HOOK": "", "PING": "https://pr.dev.test/ping/"}.items()
 
 
 def test_flags_spare_their_questions(site):

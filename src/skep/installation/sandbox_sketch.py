@@ -26,11 +26,20 @@ from skep.specs.compose.release_jobs import release_job_names
 from skep.specs.compose.sandbox_values import WithheldError, own_secret
 from skep.specs.compose.shapes import EXTENSION
 from skep.specs.compose.variables import PROJECT_NAME
+from skep.specs.hidden_values import looks_secret
 
 _STACK_NAME = f"${{{PROJECT_NAME}}}"
 
 _BESIDE_NAMES = re.compile(r"(?:https?://|localhost|127\.0\.0\.1|[/, ])*")
 """All that a list of addresses has apart from its names. Such a value tells nothing secret."""
+
+_PLAIN_ADDRESS = re.compile(r"[\w:/.,=?&%~+ -]+", re.ASCII)
+"""A value that stays as it is between double quotes."""
+
+_SWITCH = re.compile(r"true|false|yes|no|on|off|none|null|0|1", re.IGNORECASE)
+_SMALL_NUMBER = re.compile(r"-?\d{1,5}")
+
+_NAMES_IN_A_LINE = 5
 
 _HEADING = """\
 # A sandbox: a closed copy of {of}. This file overrides the file of {of}, and follows its changes.
@@ -48,6 +57,7 @@ class SandboxSketch:
     """The sandbox `name` of the `original`, with the answers so far. Without a `domain`, it gets none.
 
     variables, secrets: its own values, by the names that the original has for them.
+    readdressed: the variables whose values it takes, with its own domain in place of the original's.
     """
 
     name: str
@@ -56,6 +66,7 @@ class SandboxSketch:
     inherited: list[str] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict, repr=False)
     secrets: dict[str, bytes] = field(default_factory=dict, repr=False)
+    readdressed: list[str] = field(default_factory=list)
     _password: str = field(default_factory=new_password, repr=False)
 
     # --- Domains
@@ -99,23 +110,40 @@ class SandboxSketch:
             dict.fromkeys(self._names[name] + path for name, path in map(split_domain, service.options.domains))
         )
 
-    def _own_address(self, value: str) -> str:
-        """The value with the sandbox's names, if it has nothing but the original's addresses. Otherwise ""."""
+    def _own_address(self, value: str, beside: re.Pattern[str] = _BESIDE_NAMES) -> str:
+        """The value with the sandbox's names, if it has the original's, and the rest matches `beside`. Otherwise ""."""
         if not self._names:
             return ""
         pattern = name_pattern(self._names)
         rest, count = pattern.subn("", value)
-        is_address = count and _BESIDE_NAMES.fullmatch(rest)
+        is_address = count and beside.fullmatch(rest)
         return pattern.sub(lambda match: self._names[match[0].lower()], value) if is_address else ""
 
     # --- Values
 
-    @cached_property
+    def _values(self, name: str) -> list[str]:
+        """The original's values of a variable, which may be in several files."""
+        return [value for _, defined, value in self.original.stack.encrypted.defined if defined == name]
+
+    @property
     def addresses(self) -> Mapping[str, str]:
-        """The original's variables that only have its addresses, with the sandbox's. They need no question."""
-        defined = sorted(self.original.stack.encrypted.defined)
-        found = {name: own for _, name, value in defined if (own := self._own_address(value))}
+        """The variables that get the sandbox's domain. Those that have nothing but addresses need no question."""
+        found = {
+            name: own
+            for _, name, value in sorted(self.original.stack.encrypted.defined)
+            if (own := self._own_address(value, _PLAIN_ADDRESS if name in self.readdressed else _BESIDE_NAMES))
+        }
         return {name: own for name, own in found.items() if name not in (*self.variables, *self.inherited)}
+
+    def has_address(self, name: str) -> bool:
+        """Whether this variable has a domain of the original, which the sandbox's can replace."""
+        return any(self._own_address(value, _PLAIN_ADDRESS) for value in self._values(name))
+
+    def is_switch(self, name: str) -> bool:
+        """Whether this variable is only true, false or a small number."""
+        values = self._values(name)
+        patterns = (_SWITCH,) if looks_secret(name) else (_SWITCH, _SMALL_NUMBER)
+        return bool(values) and all(any(pattern.fullmatch(value) for pattern in patterns) for value in values)
 
     def is_database_password(self, name: str) -> bool:
         """Whether this variable has a password that a database gets back with the original's data."""
@@ -125,7 +153,7 @@ class SandboxSketch:
             for service in read.contents.services
             for variable in restored_passwords(service.options.database)
         }
-        return any(value in passwords for _, defined, value in read.encrypted.defined if defined == name and value)
+        return any(value and value in passwords for value in self._values(name))
 
     def own_secrets(self) -> dict[str, bytes]:
         """The secrets to write, with the `.env`."""
@@ -141,7 +169,8 @@ class SandboxSketch:
         """The files of the sandbox's folder."""
         of = self.original.spec.name
         inherited = CommentedSeq(self.inherited)
-        inherited.fa.set_flow_style()
+        if len(inherited) <= _NAMES_IN_A_LINE:
+            inherited.fa.set_flow_style()
         settings = {"sandbox_of": of, "inherit": inherited}
         if self.has_password:
             settings["password"] = f"${{{PASSWORD_VARIABLE}}}"

@@ -26,8 +26,10 @@ _REPLIES = ("inherit", "generate", "type", "empty")
 
 _INTRODUCTION = (
     "{name} gets no encrypted value of {of} unless it inherits it. Inherit only values that do no harm in a copy, "
-    "and give it test accounts for mail and payments."
+    "and a key with which the application encrypts its data. Generate other keys and passwords, and give it test "
+    "accounts for mail and payments."
 )
+_ADDRESS = " It has the domain of {of}, which `inherit` replaces by that of {name}."
 _DATABASE = " It is a database's password, which a restore of the data of {of} needs."
 
 
@@ -76,14 +78,22 @@ def _ask_about_values(sketch: SandboxSketch, variables: Sequence[str], secrets: 
     of = sketch.original.spec.name
     if variables or secrets:
         tell(_INTRODUCTION.format(name=sketch.name, of=of))
-    for name in variables:
-        hint = _DATABASE.format(of=of) if sketch.is_database_password(name) else ""
-        if (value := _value_of(f"Variable {name}.{hint}", _REPLIES)) is None:
-            sketch.inherited.append(name)
+    switches = [name for name in variables if sketch.is_switch(name)]
+    if switches[1:]:
+        tell(f"These {len(switches)} variables are only switches or small numbers: {', '.join(switches)}.")
+        if _reply("Inherit them all?", ("yes", "no")) == "yes":
+            sketch.inherited += switches
+            variables = [name for name in variables if name not in switches]
+    count = len(variables) + len(secrets)
+    for number, name in enumerate(variables, start=1):
+        hint = _DATABASE if sketch.is_database_password(name) else _ADDRESS if sketch.has_address(name) else ""
+        question = f"{number}/{count} Variable {name}.{hint.format(of=of, name=sketch.name)}"
+        if (value := _value_of(question, _REPLIES)) is None:
+            (sketch.readdressed if hint is _ADDRESS else sketch.inherited).append(name)
         else:
             sketch.variables[name] = value
-    for name in secrets:
-        if (value := _value_of(f"Secret {name}.", _REPLIES[:-1])) is None:
+    for number, name in enumerate(secrets, start=len(variables) + 1):
+        if (value := _value_of(f"{number}/{count} Secret {name}.", _REPLIES[:-1])) is None:
             sketch.inherited.append(name)
         else:
             sketch.secrets[name] = value.encode()
@@ -92,11 +102,7 @@ def _ask_about_values(sketch: SandboxSketch, variables: Sequence[str], secrets: 
 def _value_of(question: str, replies: Sequence[str]) -> str | None:
     """Ask for the sandbox's own value. None means that it inherits the original's."""
     while True:
-        print(f"{plain(question)} [{'/'.join(replies)}] ", end="", file=sys.stderr, flush=True)
-        if not (line := sys.stdin.buffer.readline()):
-            raise CommandError("nothing was written")
-        typed = line.decode(errors="replace").strip().lower()
-        match next((reply for reply in replies if typed and reply.startswith(typed)), ""):
+        match _reply(question, replies):
             case "inherit":
                 return None
             case "generate":
@@ -105,6 +111,17 @@ def _value_of(question: str, replies: Sequence[str]) -> str | None:
                 return ""
             case "type" if value := read_optional("Its value: "):
                 return value
+
+
+def _reply(question: str, replies: Sequence[str]) -> str:
+    """Ask until the user types the beginning of a reply."""
+    while True:
+        print(f"{plain(question)} [{'/'.join(replies)}] ", end="", file=sys.stderr, flush=True)
+        if not (line := sys.stdin.buffer.readline()):
+            raise CommandError("nothing was written")
+        typed = line.decode(errors="replace").strip().lower()
+        if reply := next((reply for reply in replies if typed and reply.startswith(typed)), ""):
+            return reply
 
 
 def _report(sketch: SandboxSketch, secrets: Secrets) -> Iterator[str]:

@@ -35,6 +35,11 @@ class Line(NamedTuple):
     name: str
     is_assignment: bool
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether nothing follows the name but an empty value."""
+        return self.text.partition("=")[2].strip() in ("", '""', "''")
+
 
 class EnvText:
     """A text in Compose's format, such as a `.env`. Raises InvalidError if it is unclear where a variable ends."""

@@ -110,7 +110,8 @@ class SandboxValues:
         """The variables of a file, with these own values. Comments go, since they may have an old password."""
         names = set(text.names())
         self.seen |= names
-        withheld = names.difference(self.own, self.inherited) if is_encrypted else set()
+        filled = {line.name for line in text.lines if line.is_assignment and not line.is_empty}
+        withheld = filled.difference(self.own, self.inherited) if is_encrypted else set()
         self._withheld_variables |= withheld
         marks = {f"{variable_mark(name)}\n" for name in names}
         text.lines = [line for line in text.lines if line.is_assignment or line.text in marks or not is_encrypted]
