@@ -165,7 +165,7 @@ RULES = {
     "Stopping": Rule(WAITING_S, "its containers are stopping", next="skep waits for them to exit"),
     "Running": Rule(NEVER, "the job is running", command=_LOGS),
     "Repairing": Rule(WAITING_S, "{repair}"),
-    "Preparing": Rule(NEVER, "its deploy waits for a backup or restore", command="skep wait {kind}/{name}", next=""),
+    "Preparing": Rule(NEVER, "its deploy waits for its data or builds", command="skep wait {kind}/{name}", next=""),
     "Updating": Rule(NEVER, "{change}", command="skep wait {kind}/{name}"),
 }
 """The reasons for a main problem. The first one that applies is taken, so causes come before their symptoms."""
