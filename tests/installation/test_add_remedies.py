@@ -266,3 +266,11 @@ def test_an_update_hides_no_data_under_a_nested_folder(site):
         own.read_text() + "services: {web: {volumes: ['./data/img:/data/img']}}\nvolumes: {path.data.img: {}}\n"
     )
     assert run_skep("add", "shop", "--update").code == 0
+
+
+def test_a_compose_file_in_a_folder_is_named(site):
+    text = "services: {web: {image: a}}"
+    files = {"docker/compose.yaml": text, "docs/examples/compose.yaml": text}
+    flags = site.refused(files).split()[-2:]
+    assert flags == ["-c", "docker/compose.yaml"]
+    site.added(files, *flags)

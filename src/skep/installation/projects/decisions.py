@@ -78,7 +78,7 @@ def decide(
     gone = [name for name in earlier.files if files.below(absolute(files.root, name)) is not None]
     named = answers.files or (() if gone else earlier.files)
     is_lone = named == (DOCKERFILE,)
-    _refuse_other_dockerfile(files, () if is_lone else named)
+    _refuse_unusual_files(files, () if is_lone else named)
     chosen = () if is_lone else named or choose_files(files.names)
     if isinstance(chosen, Question):
         return [chosen, *_after_choice(chosen, lambda more: decide(files, stack, defaults, more, stored), answers)]
@@ -155,12 +155,18 @@ def _warnings(decisions: Decisions, stack: str, stored: Answers | None) -> Itera
         yield f"an update ignores {Flag.RELEASE} and {Flag.CHECK}, whose settings are in your compose.yaml"
 
 
-def _refuse_other_dockerfile(files: ProjectFiles, named: Sequence[str]) -> None:
-    """Name the Compose file that a Dockerfile needs if it has another name or folder. Raises RefusedError."""
+def _refuse_unusual_files(files: ProjectFiles, named: Sequence[str]) -> None:
+    """Say how to add a project whose Compose file or Dockerfile has another name or folder. Raises RefusedError."""
     found = [absolute(files.root, name) for name in named if is_dockerfile(name)]
     if not named and DOCKERFILE not in files.names and not any(map(is_compose_file, files.names)):
-        has_compose_file = any(is_compose_file(posixpath.basename(path)) for path in files.search(files.root))
-        found = [] if has_compose_file else find_dockerfiles(files, files.root)
+        deeper = [
+            files.relative(path) for path in files.search(files.root) if is_compose_file(posixpath.basename(path))
+        ]
+        if nearest := min(deeper, key=lambda path: (path.count("/"), len(path), path), default=""):
+            raise RefusedError(
+                f"the project has its Compose file in a folder: name it, as in {Flag.FILE} {shlex.quote(nearest)}"
+            )
+        found = find_dockerfiles(files, files.root)
     if found:
         path = files.relative(found[0])
         text = f"services: {{{LONE_SERVICE}: {{build: {{context: ., dockerfile: {yaml_scalar(path)}}}}}}}"
