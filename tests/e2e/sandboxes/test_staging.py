@@ -108,7 +108,7 @@ def fill_staging(project: DjangoProject, mail: MailServer) -> None:
     laptop = project.laptop
     sql(laptop, STACK, f"create table outbox (id serial, server text); insert into outbox values (1, '{mail.address}')")
     laptop.skep("stack", "backup", STACK, "--wait")
-    laptop.skep("stack", "restore", "staging", "--stack", STACK, "--at", "0s", "--yes", "--wait")
+    laptop.skep("stack", "restore", "staging", "--stack", STACK, "--yes", "--wait")
     mail.is_open = True
     eventually(lambda: sql(laptop, STACK, "select count(*) from outbox"), "0")
     eventually(lambda: "unreachable" in laptop.skep("logs", "staging", "mailer", "--tail", "1"), True)
@@ -144,7 +144,7 @@ def open_staging(project: DjangoProject, mail: MailServer) -> None:
     assert len(mail.mails) == 1
     laptop.skep("deploy", "staging", "--yes", "--no-build", "--accept-loss", "staging_mailer")
     eventually(lambda: mail.mails[1:], [f"https://{domain_of('staging')}"])
-    assert "real people" in laptop.skep("stack", "restore", "staging", "--stack", STACK, "--at", "0s", "--dry-run")
+    assert "real people" in laptop.skep("stack", "restore", "staging", "--stack", STACK, "--dry-run")
     file.write_text(closed)
     laptop.skep("deploy", "staging", "--yes", "--no-build", "--prune")
 
@@ -186,7 +186,7 @@ def deploy_previews_beside_a_release(project: DjangoProject) -> None:
         state = visit(project, name)
         assert (state["release"], state["photos"]) == (PREVIEWS[name], {})
     assert visit(project, "staging")["release"] == project.release - 1
-    laptop.skep("stack", "restore", "album-pr-13", "--stack", STACK, "--at", "0s", "--yes", "--wait")
+    laptop.skep("stack", "restore", "album-pr-13", "--stack", STACK, "--yes", "--wait")
     assert visit(project, "album-pr-13")["photos"] == {"cat": "A cat"}
     assert "No changes" in laptop.install()
     assert project.state()["release"] == project.release
@@ -199,12 +199,12 @@ def check_refusals(project: DjangoProject) -> None:
     image = manager.docker("service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", f"{STACK}_redis")
     label = "--label=com.docker.stack.namespace=foreign"
     manager.docker("service", "create", "-d", "--name=foreign_cache", label, "--replicas=0", image.strip())
-    laptop.skep("stack", "restore", STACK, "db", "--as", "rescue", "--at", "0s", "--wait")
+    laptop.skep("stack", "restore", STACK, "db", "--as", "rescue", "--wait")
     before = inventory(laptop)
     for name in (STACK, "staging", "proxy", "stray", "foreign", "rescue"):
         assert "another name" in laptop.skep("deploy", "staging", "--as", name, "--yes", "--adopt", exits=1)
     for name in ("staging", "stray", "foreign", "album-pr-12"):
-        assert "another name" in laptop.skep("stack", "restore", STACK, "db", "--as", name, "--at", "0s", exits=1)
+        assert "another name" in laptop.skep("stack", "restore", STACK, "db", "--as", name, exits=1)
     assert "one sandbox" in laptop.skep("deploy", STACK, "--as", "other", "--yes", exits=1)
     assert inventory(laptop) == before
     laptop.skep("stack", "rm", "rescue", "--accept-loss", "rescue", "--wait")

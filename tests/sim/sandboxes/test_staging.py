@@ -1,5 +1,6 @@
 """Staging: its deploy beside the site's, its data, and the consent before it opens."""
 
+import json
 import shutil
 from pathlib import Path
 
@@ -151,6 +152,19 @@ def test_a_restore_warns_of_a_way_out_and_needs_consent(site: SandboxSite, has_w
     site.skep("stack restore staging --stack shop --yes")
     site.await_transfer("staging")
     assert site.rows("staging_data") == site.rows("shop_data") == ["live"]
+
+
+def test_a_fill_takes_the_newest_of_frequent_backups(site: SandboxSite) -> None:
+    file = Path("stacks/shop/compose.yaml")
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"x-skep": {"backup": {"every": "15m"}}}))
+    site.skep("deploy shop --yes")
+    site.deploy()
+    site.back_up_shop()
+    for _ in range(2):  # the second one replaces data
+        site.skep("stack restore staging --stack shop --yes")
+        site.await_transfer("staging")
+    assert site.rows("staging_data") == ["live"]
+    assert "may already hold the accident" in site.skep("stack restore shop --yes", code=1)
 
 
 @pytest.mark.parametrize("network", [None, {"name": SANDBOXES_NETWORK}])

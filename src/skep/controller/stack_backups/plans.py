@@ -231,11 +231,13 @@ class StackTransferPlanner:
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(stored, observed, backup, warnings, is_dry_run=is_dry_run)
-        is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild
+        is_sandbox = bool(listing and sandbox_of(await self.document(request.stack)))
+        is_fill = is_sandbox and bool(request.source_stack)  # it undoes no accident, so the newest backup will do
+        is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild or is_fill
         if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
             raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
         plan = replace(plan, remarks=(*as_notes(notes), *plan.remarks))
-        if listing and sandbox_of(await self.document(request.stack)):
+        if is_sandbox:
             plan = _into_sandbox(plan, await self.stack(request.stack, declared=True), observed, owner)
         return await self._with_undone_jobs(stored, plan, backup)
 

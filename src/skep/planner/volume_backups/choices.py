@@ -4,7 +4,8 @@ A restore usually takes the newest backup. But with `every: 15m`, a table that w
 from that backup when somebody notices it at 10:40. The restore would succeed, and bring nothing back. So skep refuses
 it, and lists the recent backups, each with its `--at`.
 
-This rule does not apply if the target has no data, as after the loss of a host.
+This rule does not apply if the target has no data, as after the loss of a host. Nor does it apply to the fill of a
+sandbox.
 """
 
 from collections.abc import Iterable, Sequence
