@@ -101,6 +101,23 @@ def test_swarm_still_rolls_a_failed_release_back(skep: ProxiedSkep, tmp_path: Pa
     assert writers.log("shop") == REPLACED_ONCE
 
 
+def test_a_fix_for_a_crash_loop_starts_only_once(skep: ProxiedSkep, tmp_path: Path) -> None:
+    writers = Writers(skep, tmp_path)
+    pace = {"update_config": {"order": "start-first"}}
+    keys = {
+        "stop_grace_period": "1s",
+        "healthcheck": {"test": "test -e /ready", "interval": "1s", "start_period": "5m"},
+    }
+    writers.deploy("shop", pace, entrypoint=["sh", "-c", "echo old >>/data/log; sleep 10; exit 3"], **keys)
+    eventually(lambda: writers.log("shop"), ["old", "old"], poll_s=0.5)
+
+    migration = "echo new >>/data/log; sleep 25; touch /ready; sleep 9999"
+    writers.deploy("shop", pace, entrypoint=["sh", "-c", migration], **keys)
+    skep.run("wait", "stack/shop")
+    log = writers.log("shop")
+    assert log[log.index("new") :] == ["new"]
+
+
 def test_the_old_writer_returns_if_swarm_refuses_the_release(skep: ProxiedSkep, tmp_path: Path) -> None:
     writers = Writers(skep, tmp_path)
     writers.deploy("shop")

@@ -4,6 +4,9 @@ Swarm waits for an old task for a minute at most. It does not wait at all in a j
 update has stopped. A *handover* therefore bars the service from all nodes, waits for its tasks to end, and only then
 sends the update. The bar is in the service's spec, so it also holds while skep is down.
 
+A replica that crashes as it starts gets a handover too, if it updates start-first. Swarm would otherwise restart the
+old task with the new spec, beside its successor. Both would then run the migrations in their command.
+
 A barred replica keeps a pending task. The update replaces that task, so Swarm monitors it like any release. If Swarm
 rolls it back, the bar returns too, and skep lifts it.
 """
@@ -14,7 +17,17 @@ from dataclasses import replace
 from skep.controller.workloads.swarm.status import place_of
 from skep.controller.workloads.swarm.stops import unended
 from skep.controller.workloads.swarm.undo import SERVED_LABEL, undo_spec
-from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node, Service, Task, constraints_of, is_global, is_job
+from skep.model.docker.engine import (
+    ALIVE_STATES,
+    EXITED_STATES,
+    WANTED_STATES,
+    Node,
+    Service,
+    Task,
+    constraints_of,
+    is_global,
+    is_job,
+)
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at, value_at
 from skep.model.swarm.service_drain import UNDONE_LABEL, written_mounts
@@ -26,7 +39,7 @@ from skep.planner.render.service_spec import NANOSECONDS, modes_differ
 from skep.ports import Engine
 from skep.service_updates import send_update
 
-STILL_STOPPING = "its old container is still stopping, and the new one would write to the same data"
+STILL_STOPPING = "its old container is still stopping, and the new one could write to the same data"
 
 
 async def make_way(manager: Engine, live: Service, tasks: Sequence[Task], spec: JsonObject, *, may_rerun: bool) -> None:
@@ -35,17 +48,18 @@ async def make_way(manager: Engine, live: Service, tasks: Sequence[Task], spec: 
     The caller's action is then retried, so a newer spec or a stop never has to wait.
     """
     left = unended(live, tasks)
-    if not left or modes_differ(live.spec, spec) or not _writes_alone(replace(live, spec=spec), tasks):
+    is_crashing = _starts_first(spec) and _is_crashing(live, tasks)
+    if not left or modes_differ(live.spec, spec) or not (is_crashing or _writes_alone(replace(live, spec=spec), tasks)):
         return
-    is_slow = _may_outlast_wait(live) and _writes(live) and len(_wanted_places(tasks)) <= 1
-    if not (is_slow or is_stopped(live.spec) or _is_between_containers(tasks)):
+    needs_bar = is_crashing or (_may_outlast_wait(live) and _writes(live) and len(_wanted_places(tasks)) <= 1)
+    if not (needs_bar or is_stopped(live.spec) or _is_between_containers(tasks)):
         return
     nodes = {node.id: node for node in await manager.nodes() if node.state != "down"}
     alive = [task for task in left if task.node_id in nodes and task.state in ALIVE_STATES]
     wanted = [task for task in alive if task.desired_state in WANTED_STATES]
     is_leaving = bool(alive) and (is_stopped(live.spec) or _is_between_containers(alive))
     is_replaced = is_leaving or any(_replaces(live, spec, nodes[task.node_id]) for task in wanted)
-    if is_slow and is_replaced and (wanted or not is_stopped(live.spec)):
+    if needs_bar and is_replaced and (wanted or not is_stopped(live.spec)):
         is_leaving |= await send_update(manager, live, _barred(live, spec), may_rerun=may_rerun, tasks=tasks)
     if is_leaving:
         raise NotReadyError(STILL_STOPPING)
@@ -79,6 +93,12 @@ async def give_up(manager: Engine, live: Service, why: str) -> None:
     """Start the barred template again, and record why the release has failed."""
     spec = undo_spec(live.spec, without_bar(live.spec), why, stops_first=True)
     await send_update(manager, live, spec, may_rerun=True)
+
+
+def _is_crashing(live: Service, tasks: Sequence[Task]) -> bool:
+    """Whether the only replica has exited, and serves nobody. So a bar costs no request."""
+    has_exited = any(task.state in EXITED_STATES for task in tasks)
+    return has_exited and is_single(live.spec) and not is_job(live.spec) and not any(task.runs for task in tasks)
 
 
 def _writes(service: Service) -> bool:
