@@ -156,7 +156,9 @@ def test_a_restore_warns_of_a_way_out_and_needs_consent(site: SandboxSite, has_w
 
 def test_a_fill_takes_the_newest_of_frequent_backups(site: SandboxSite) -> None:
     file = Path("stacks/shop/compose.yaml")
-    file.write_text(json.dumps(json.loads(file.read_text()) | {"x-skep": {"backup": {"every": "15m"}}}))
+    file.write_text(
+        json.dumps(json.loads(file.read_text()) | {"x-skep": {"backup": {"to": "offsite", "every": "15m"}}})
+    )
     site.skep("deploy shop --yes")
     site.deploy()
     site.back_up_shop()
