@@ -60,7 +60,8 @@ def translated(backup: BackupSet, stack: CoveredStack) -> tuple[BackupSet, list[
     images = {renamed(service): image for service, image in backup.images.items()}
     warnings = [
         f"volume {part.volume} of the backup is not restored, because stack {stack.name} has no volume with the key "
-        f"{_key(part.volume, backup.stack)} that a backup can include"
+        f"{_key(part.volume, backup.stack)} that a backup can include. "
+        f"To restore it, first deploy {stack.name} with that volume"
         for part in backup.parts
         if part.volume not in targets
     ]
