@@ -53,6 +53,16 @@ def deletion_risks(desired: Desired, members: Sequence[Member]) -> Iterator[Risk
         )
 
 
+def unseen_deletion_risk(group: str) -> Risk:
+    """The risk of deleting a group whose machines skep has not listed. Only the group's name can accept it."""
+    return Risk(
+        RiskKind.MACHINE_DESTROYED,
+        f"pinned data may be destroyed: skep has not seen the machines of group {group} yet",
+        names=(group,),
+        remedy="Try again once `skep status` shows them",
+    )
+
+
 def describe_held_volumes(members: Iterable[Member], noun: str = "machine") -> str:
     """Say where the data is: `machine m1 holds volume db_data; machine m2 holds volumes a, b`."""
     return "; ".join(

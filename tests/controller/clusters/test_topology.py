@@ -20,7 +20,9 @@ def placed(
         desk = Desk(static)
         await desk.apply(*documents)
         for key in removed:
-            await desk.commands.delete(Key.parse(key), Caller("ann"), cascade=True)
+            await desk.commands.delete(
+                Key.parse(key), Caller("ann", accepted_losses=("managers", "workers")), cascade=True
+            )
         world = await desk.catalog.list()
         places = desk.topology.places(world)
         assert [desk.topology.cluster_of(d, world) for d in world] == [p.cluster for p in places]
@@ -119,7 +121,7 @@ def test_machines_are_counted_by_cluster_without_those_that_are_to_go() -> None:
     async def main() -> int:
         desk = Desk()
         await desk.apply(managers(3), workers(4), group("more", {"Size": 5}, "worker"), workload(count=9))
-        await desk.commands.delete(Key.parse("group/more"), Caller("ann"))
+        await desk.commands.delete(Key.parse("group/more"), Caller("ann", accepted_losses=("more",)))
         return desk.topology.machines("managers", await desk.catalog.list())
 
     assert run(main) == 7

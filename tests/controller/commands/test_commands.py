@@ -15,6 +15,8 @@ from tests.sim.controller import group, managers, workers, workload
 from tests.sim.loop import run
 
 MANAGERS = Key.parse("group/managers")
+CONSENTING = Caller("ann", accepted_losses=("managers", "workers"))
+"""No loop runs at a desk, so the machines of its groups are never seen."""
 
 
 def at_a_desk(body: object, *static: str) -> None:
@@ -172,8 +174,8 @@ def test_the_one_manager_that_is_left_is_one_of_those_that_there_are() -> None:
 def test_managers_do_not_come_back_before_they_are_gone() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(3), workers(1))
-        await desk.commands.delete(WORKERS, Caller("ann"))
-        await desk.commands.delete(MANAGERS, Caller("ann"))
+        await desk.commands.delete(WORKERS, CONSENTING)
+        await desk.commands.delete(MANAGERS, CONSENTING)
         with pytest.raises(RefusedError, match="Apply the spec again when the deletion is complete"):
             await desk.apply(managers(3))
         assert await desk.apply(workers(1)) == [("group/workers", "created", 3)]
@@ -263,7 +265,7 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
         with pytest.raises(RefusedError, match="still used by group/workers, workload/web"):
             await desk.commands.delete(MANAGERS, Caller("ann"))
         assert not any(d.removed for d in await desk.catalog.list())
-        changes = await desk.commands.delete(MANAGERS, Caller("ann"), cascade=True)
+        changes = await desk.commands.delete(MANAGERS, CONSENTING, cascade=True)
         assert [c.key for c in changes] == ["workload/web", "group/managers", "group/workers"]
         assert all(d.removed for d in await desk.catalog.list())
 
@@ -273,7 +275,7 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
 def test_everything_may_go_together_and_what_is_not_there_is_left_out() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1))
-        changes = await desk.commands.delete_files([file(managers(1), workers(1), workload())], Caller("ann"))
+        changes = await desk.commands.delete_files([file(managers(1), workers(1), workload())], CONSENTING)
         assert [c.key for c in changes] == ["group/managers", "group/workers"]
         with pytest.raises(NotFoundError, match="no workload web"):
             await desk.commands.delete(WEB, Caller("ann"))
@@ -313,7 +315,7 @@ def test_what_has_no_count_is_not_scaled(documents: list[object], key: Key, word
 def test_what_is_being_removed_is_not_scaled_and_no_count_is_negative() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload())
-        await desk.commands.delete(WORKERS, Caller("ann"))
+        await desk.commands.delete(WORKERS, CONSENTING)
         with pytest.raises(RefusedError, match="is being deleted"):
             await desk.commands.scale(WORKERS, 3, Caller("ann"))
         with pytest.raises(InvalidError):
@@ -407,7 +409,7 @@ def test_a_group_that_is_being_removed_may_be_freed() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1))
-        await desk.commands.delete(MANAGERS, Caller("ann"))
+        await desk.commands.delete(MANAGERS, CONSENTING)
         assert (await desk.commands.free(MANAGERS, Caller("ann"))).change == "freed"
         assert await desk.catalog.list() == ()
 

@@ -2,9 +2,11 @@
 
 import os
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
+from skep.controller.loop.observations import FRESH_S, Observations
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
@@ -233,6 +235,21 @@ async def test_deleting_the_group_needs_the_names_of_its_volumes(shop):
         f"pinned data is destroyed: machine {home.id} holds volume {VOLUME}"
     ]
     assert [(one.effect, one.count) for one in plan.effects] == [("remove", 2)]
+    await shop.sim.until(lambda _: not machines(shop), 200)
+
+
+@pytest.mark.guard
+@with_database
+async def test_a_group_that_is_not_seen_yet_is_deleted_only_with_consent(shop):
+    await deployed(shop)
+    with patch.object(Observations, "seen", return_value=None):
+        with pytest.raises(RefusedError, match=r"has not seen the machines.*`--accept-loss workers`"):
+            await shop.core.commands.delete(WORKERS, Caller("ann"))
+        began_s = shop.sim.clock.monotonic_s()
+        [plan] = await shop.core.dry_runs.of_command(WORKERS, DryRun("delete"))
+        assert [remark.losses for remark in plan.remarks if remark.losses] == [("workers",)]
+        assert shop.sim.clock.monotonic_s() - began_s < 2 * FRESH_S
+        await shop.core.commands.delete(WORKERS, Caller("ann", accepted_losses=("workers",)))
     await shop.sim.until(lambda _: not machines(shop), 200)
 
 

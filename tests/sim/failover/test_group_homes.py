@@ -26,6 +26,7 @@ from tests.sim.processes import run_processes
 from tests.sim.servers import HOST_TAG, Fleet
 
 MANAGERS, WORKERS = Key(Kind.GROUP, "managers"), Key(Kind.GROUP, "workers")
+CONSENTING = Caller("ann", accepted_losses=("managers", "workers"))
 HERE = "the machines live on server a, and are managed only while it leads"
 
 
@@ -147,8 +148,10 @@ async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Si
 async def test_a_deletion_waits_for_the_home_and_then_removes_it(site: Site) -> None:
     await swarm_on_a(site)
     await site.lead("b")
-    changes = await site.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
-    assert changes[-1].notes[0].startswith(elsewhere("workers"))
+    with pytest.raises(RefusedError, match="has not seen the machines"):
+        await site.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
+    changes = await site.core.commands.delete(MANAGERS, CONSENTING, cascade=True)
+    assert any(note.startswith(elsewhere("workers")) for note in changes[-1].notes)
     await site.stays_idle()
     assert {"managers", "workers"} <= {view.name for view in await site.core.status.views()}
     site.sim.ending.add("managers")
@@ -226,7 +229,7 @@ async def test_a_leader_that_lacks_the_plugin_holds_the_group(site: Site) -> Non
     assert await site.apply(of_plugin(managers(), "instance-cloud")) == [()]
     await site.converged()
     await site.lead("a")
-    await site.core.commands.delete(MANAGERS, Caller("ann"), cascade=True)
+    await site.core.commands.delete(MANAGERS, CONSENTING, cascade=True)
     await site.stays_idle()
     [view] = await site.core.status.views()
     assert "the leader, server a, cannot use plugin instance-cloud" in view.waiting[0]

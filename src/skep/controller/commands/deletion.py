@@ -11,12 +11,13 @@ from skep.controller.state.stack_history import stack_of
 from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
-from skep.model.state import Role
-from skep.planner.data_blocks import deletion_risks
+from skep.model.stacks.risks import Risk
+from skep.model.state import EVERYTHING, Role
+from skep.planner.data_blocks import deletion_risks, unseen_deletion_risk
 from skep.planner.sandboxes.guards import removal_risks
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import SourceFile, parse, require_one
-from skep.store.documents import spec_of
+from skep.store.documents import SpecDocument, spec_of
 
 
 async def to_delete(
@@ -75,6 +76,7 @@ async def judge_removals(
     keys: Iterable[Key],
     guard: UnsavedGuard,
     catalog: SpecCatalog,
+    topology: Topology,
     observations: Observations,
     acceptance: Acceptance,
 ) -> dict[Key, Judgement]:
@@ -88,12 +90,21 @@ async def judge_removals(
         if document.removed:
             continue
         if key.kind is Kind.GROUP:
-            await observations.refresh(key)
-            if seen := observations.seen(key):
-                judgements[key] = judge_risks(key.name, deletion_risks(seen.desired, seen.observed.members), acceptance)
+            judgements[key] = judge_risks(key.name, await _group_risks(document, topology, observations), acceptance)
         elif cluster := (await observations.record(key)).made_in:
             workloads = [owned.key for owned in await observations.owned_by(key)] if key.kind is Kind.STACK else [key]
             verdict = await guard.of_removal(cluster, [workload.name for workload in workloads])
             risks = [*verdict.risks, *(removal_risks(stack_of(document.spec)) if sandbox_of(document) else ())]
             judgements[key] = judge_risks(key.name, risks, acceptance, verdict.settlement)
     return judgements
+
+
+async def _group_risks(document: SpecDocument, topology: Topology, observations: Observations) -> list[Risk]:
+    """The loss of a group's pinned volumes. Unlisted machines, as just after skep's start, may have some."""
+    seen = await observations.seen_fresh(document.key)
+    risks = [*deletion_risks(seen.desired, seen.observed.members)] if seen else []
+    if risks or (seen and EVERYTHING not in seen.observed.silent):
+        return risks
+    spec = spec_of(document.spec)
+    destroys_nodes = topology.role(spec) is not None and topology.lender(spec) is None
+    return [unseen_deletion_risk(document.key.name)] if destroys_nodes else []

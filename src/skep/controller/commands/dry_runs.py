@@ -17,7 +17,7 @@ from skep.controller.state.revisions import as_begun, fields, is_paused_by_user
 from skep.controller.status.schedule_views import pause_notes, with_next_runs
 from skep.model.errors import RefusedError
 from skep.model.remarks import as_notes
-from skep.model.spec import Key
+from skep.model.spec import Key, Kind
 from skep.model.stacks.risks import Road
 from skep.model.views.views import PLAIN, ApplyOptions, DryRun, PlanView
 from skep.planner.explain.messages import TRIED_AGAIN, explain_field
@@ -108,13 +108,14 @@ class DryRuns:
         for key in keys:
             await self._writer.require_generation(key, request.if_generation)
         existing = [key for key in keys if await self._catalog.get(key)]
-        await self._observations.refresh(*existing)
+        # `judge_removals` refreshes the groups.
+        await self._observations.refresh(*(key for key in existing if key.kind is not Kind.GROUP))
         checks = self._intake.checks
         topology = self._intake.hosts.topology
         doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
         guard = checks.risks.unsaved
         acceptance = Acceptance(Road.BY_HAND, request.accepted_losses)
-        judgements = await judge_removals(doomed, guard, self._catalog, self._observations, acceptance)
+        judgements = await judge_removals(doomed, guard, self._catalog, topology, self._observations, acceptance)
         remarks = {key: judgement.remarks for key, judgement in judgements.items()}
         return tuple([with_notes(await self._deletion(one, leave), remarks) for one, leave in doomed.items()])
 
