@@ -8,6 +8,8 @@ import pytest
 from skep.model.formats.durations import age_limit_text
 from skep.model.restic.backup_sets import BackupSet, Part
 from skep.model.restic.restic import Listing
+from skep.model.spec import Mount, WorkloadSpec
+from skep.model.stack import StackOrigin
 from skep.model.stack_backups.stack_transfers import SavedDump, StackPartView, StackTransfer, StackTransferKind
 from skep.model.views.overview import Attention, ProblemView
 from skep.planner.stack_backups.ages import backup_ages
@@ -65,8 +67,7 @@ ALONE = replace(GOOD["data"], stack="", snapshot="a1", created_s=950)
     ("lost", "good", "commands"),
     [
         ("data", GOOD, [UP_TO_DUMP]),
-        ("uploads", GOOD, [UP_TO_DUMP]),
-        ("uploads", {"uploads": GOOD["uploads"]}, [UP_TO_DUMP]),
+        ("uploads", GOOD, [OF_SET]),
         ("data", ELSEWHERE, [OF_SET.replace("offsite", "local"), OF_DUMP]),
         ("data", {}, ["stack restore shop db --from offsite --node NODE --at d0"]),
         ("uploads", {}, []),
@@ -79,15 +80,31 @@ def test_one_command_takes_a_set_and_its_newer_dump(lost, good, commands) -> Non
     assert re.findall("`skep (.*?) --wait`", advice) == commands
 
 
-def test_the_advice_names_the_older_files_that_go_back_too() -> None:
-    advice = with_backups(DOWN, ["data"], GOOD, NOW_S, newer_dumps=[DUMP]).advice
-    assert advice.startswith("The last backup of data is 2 min old.")
-    assert advice.endswith("This also returns uploads to a backup that is 15 min old.")
+def service(name: str, *volumes: str) -> WorkloadSpec:
+    """A service of the stack. It only reads a volume that ends in `:ro`."""
+    mounts = (Mount(source=v.removesuffix(":ro"), target=f"/{v}", type="volume", read_only=":" in v) for v in volumes)
+    return WorkloadSpec(f"shop_{name}", "app", 1, mounts=tuple(mounts), stack=StackOrigin("shop", name, {}))
 
 
-def test_the_advice_names_a_working_database_that_goes_back_too() -> None:
-    advice = with_backups(DOWN, ["uploads"], GOOD, NOW_S, newer_dumps=[DUMP]).advice
-    assert advice.endswith("This also returns data to a backup that is 2 min old.")
+DB, WEB = service("db", "data"), service("web", "uploads")
+OF_UPLOADS = "volume restore uploads --from offsite --node NODE"
+
+
+@pytest.mark.parametrize(
+    ("lost", "specs", "command"),
+    [
+        (["data"], [DB, WEB], UP_TO_DUMP.replace("shop", "shop db")),
+        (["uploads"], [DB, WEB], OF_SET.replace("shop", "shop web")),
+        (["uploads"], [DB, WEB, service("cdn", "uploads:ro")], OF_SET.replace("shop", "shop web")),
+        (["data", "uploads"], [DB, WEB], UP_TO_DUMP),
+        (["data", "uploads"], [DB, WEB, service("mail", "spool")], UP_TO_DUMP.replace("shop", "shop db web")),
+        (["uploads"], [DB, service("web", "uploads:ro")], OF_UPLOADS),
+        (["uploads"], [service("all", "data", "uploads")], OF_UPLOADS),
+    ],
+)
+def test_the_advice_spares_the_volumes_that_are_not_lost(lost, specs, command) -> None:
+    advice = with_backups(DOWN, lost, GOOD, NOW_S, newer_dumps=[DUMP], specs=specs).advice
+    assert re.findall("`skep (.*?) --wait`", advice) == [command]
 
 
 def test_the_choices_include_each_dump_since_the_last_set() -> None:

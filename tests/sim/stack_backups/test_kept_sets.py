@@ -222,7 +222,8 @@ async def test_the_advice_brings_back_a_dump_and_a_volume_with_its_own_policy(ap
     app.rows.clear()  # the newest are lost with the node
     app.sim.world.vanish(app.home(DATA))
     advice = (
-        f"`skep stack restore shop --from offsite --node {node} --at {set_id} --wait` and `skep volume restore shop_log"
+        f"`skep stack restore shop db --from offsite --node {node} --at {set_id} --wait` and "
+        "`skep volume restore shop_log"
     )
     assert advice in str(await app.problems(90))
     with pytest.raises(RefusedError, match="is a dump"):

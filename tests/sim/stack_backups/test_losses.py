@@ -72,7 +72,7 @@ def test_the_advice_keeps_the_promise_after_a_cut_at_any_step(lost: str, step: s
         [advised] = await advised_restores(app, 45)
         [ages] = await app.core.backup_ages.all()
         assert ages.files.age_s > ages.dump.age_s
-        assert "the newest rows may lack their files" in await restore(app, advised)
+        await restore(app, advised)
         check_promise(app, ages)
 
     with_application(test, overview=True)()
@@ -89,13 +89,32 @@ def test_the_dump_of_a_failed_backup_outlasts_the_restore_of_a_set() -> None:
         assert (await app.result()).state == "failed"
         [advised] = await advised_restores(app, 45)
         [ages] = await app.core.backup_ages.all()
-        assert f"use --at {advised['set_id']}" in await restore(app, advised | {"set_id": complete.set_id})
+        [dump] = app.core.sets.records.of(app.name).newer_dumps
+        whole = advised | {"selected": (), "set_id": complete.set_id}
+        assert f"use --at {dump.set_id[:8]}" in await restore(app, whole)
         assert app.content(DATA).rows[-1] < app.late_row
         await app.do(BACKUP)
         await app.sim.clock.sleep(120)
         assert not app.core.sets.records.of(app.name).newer_dumps
-        await restore(app, {"selected": ("db",), "set_id": advised["set_id"]})
+        await restore(app, {"selected": ("db",), "set_id": dump.set_id})
         check_promise(app, ages)
+
+    with_application(test, overview=True)()
+
+
+@pytest.mark.guard
+@pytest.mark.slow
+@pytest.mark.parametrize(("lost", "working"), [(UPLOADS, DATA), (DATA, UPLOADS)])
+def test_the_advised_restore_spares_the_volume_on_a_working_host(lost: str, working: str) -> None:
+    async def test(app: Application) -> None:
+        await app.let_machines_stay_dead()
+        await app.open()
+        await app.back_up_and_go_on()
+        cut_power(app, lost)
+        [advised] = await advised_restores(app, 45)
+        await restore(app, advised)
+        assert app.late_row in app.content(working).rows
+        assert app.serving(lost)
 
     with_application(test, overview=True)()
 

@@ -147,9 +147,9 @@ def test_the_first_command_for_a_lost_node_brings_the_data_back(has_left: bool) 
         assert "shop_data is 3 min old. To restore elsewhere" in problems["WaitingForVolume"].advice
         advice = (problem.advice for problem in problems.values() if "shop_data" in problem.advice)
         [command] = {re.findall("`(.*?)`", text)[0] for text in advice}
-        match = re.fullmatch(r"skep stack restore shop --from (\S+) --node (\S+) --at (\w+) --wait", command)
+        match = re.fullmatch(r"skep stack restore shop db --from (\S+) --node (\S+) --at (\w+) --wait", command)
         assert match, command
-        await app.do(RESTORE, repository=match[1], node=match[2], set_id=match[3], force=True)
+        await app.do(RESTORE, selected=("db",), repository=match[1], node=match[2], set_id=match[3], force=True)
         assert app.serving(DATA)
         assert app.content(DATA).rows
 

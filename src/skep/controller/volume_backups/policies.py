@@ -76,6 +76,10 @@ class Policies:
         self._found = found
         return found
 
+    async def declared(self, cluster: str) -> Sequence[WorkloadSpec]:
+        """The cluster's workloads with mounts, whether they have a policy or not."""
+        return await self._pins.declared(cluster)
+
     async def stacks(self, *, declared: bool = False, only: str = "") -> Mapping[str, CoveredStack]:
         """The stacks that have a policy, by name. Each has its newest one, and its services as they run, with orphans.
 

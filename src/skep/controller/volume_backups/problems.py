@@ -96,10 +96,11 @@ class BackupProblems:
         backups.sort(key=lambda pair: taken_s(pair[1]))
         return {volume: backup for volume, backup in backups if backup.cluster == cluster}
 
-    def of_cluster(self, cluster: str) -> ClusterBackups:
+    async def of_cluster(self, cluster: str) -> ClusterBackups:
         """The facts for the advice on a cluster's lost volumes."""
+        specs = await self._policies.declared(cluster)
         restoring = restored_volumes([transfer for transfer in self._active() if transfer.cluster == cluster])
-        return ClusterBackups(self.last_good(cluster), self._stacks.newer_dumps(cluster), restoring)
+        return ClusterBackups(self.last_good(cluster), self._stacks.newer_dumps(cluster), restoring, specs)
 
     def _active(self) -> list[Transfer | StackTransfer]:
         active = [record.active for record in self._records.all()] + [record.active for record in self._stacks.all()]

@@ -3,20 +3,26 @@
 A *set* is a complete backup of a stack. Later backups may have saved only its dumps. The command then names the newest
 dump, and its restore adds the files of the set: see `planner/stack_backups/newest.py`.
 
+If the stack has volumes that are not lost, the command names the services of the lost ones. So the others keep their
+newer writes.
+
 Each command names its backup: once the stack runs again, the newest one is a copy of the restored data.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
 from skep.model.formats.durations import age_limit_text
+from skep.model.spec import WorkloadSpec
 from skep.model.stack_backups.stack_transfers import SavedDump, StackTransfer
 from skep.model.state import VolumeTrouble
 from skep.model.views.overview import ProblemView
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferState
+from skep.model.volumes.volumes import kept_volumes
 from skep.planner.explain.object_problems import NAMES_SHOWN, listing
 from skep.planner.volume_backups.clocks import age_s
+from skep.planner.volume_backups.members import services_of
 from skep.planner.volume_backups.reports import ID_SHOWN
 
 BRING_BACK = "Bring the node back if you can."
@@ -24,11 +30,15 @@ BRING_BACK = "Bring the node back if you can."
 
 @dataclass(frozen=True, slots=True)
 class ClusterBackups:
-    """A cluster's last good backup by volume, its newer dumps, and the volumes that are being restored."""
+    """A cluster's last good backup by volume, its newer dumps, and the volumes that are being restored.
+
+    `specs` are its workloads with mounts.
+    """
 
     good: Mapping[str, Transfer]
     newer_dumps: Sequence[SavedDump]
     restoring: Collection[str]
+    specs: Sequence[WorkloadSpec] = ()
 
 
 def advised_node(
@@ -81,7 +91,7 @@ def _advised(
     if running := [volume for volume in volumes if volume in backups.restoring]:
         wait = f"Wait for the restore of {listing(running)}."
         problem = replace(problem, advice=f"{wait} {problem.advice}".strip() if left else wait)
-    problem = with_backups(problem, left, backups.good, now_s, waiting, backups.newer_dumps)
+    problem = with_backups(problem, left, backups.good, now_s, waiting, backups.newer_dumps, backups.specs)
     ways = dict.fromkeys(trouble.last_resort for trouble in last_resorts if {*trouble.stranded}.isdisjoint(running))
     return replace(problem, advice=" ".join([problem.advice, *ways]).strip())
 
@@ -100,27 +110,28 @@ def with_backups(
     now_s: float,
     waiting: Sequence[VolumeTrouble] = (),
     newer_dumps: Sequence[SavedDump] = (),
+    specs: Sequence[WorkloadSpec] = (),
 ) -> ProblemView:
     """Add to the advice how old the last backups of these volumes are, and how to restore them.
 
     `waiting` are the troubles of the services that wait for such volumes, and know a node for them.
     """
     complete = [volume for volume in volumes if volume in good]
-    dumps = [dump for dump in newer_dumps if _is_needed(dump, volumes, good)]
+    dumps = [dump for dump in newer_dumps if dump.volume in volumes and _is_newest(dump, good)]
     times_s = {volume: good[volume].created_s for volume in complete}
-    times_s |= {dump.volume: dump.set_s for dump in dumps if dump.volume in volumes}
+    times_s |= {dump.volume: dump.set_s for dump in dumps}
     sentences = [problem.advice] if problem.advice else []
     if times_s:
         joining = [dump for dump in dumps if any(_joins(dump, good[volume]) for volume in complete)]
         apart = [dump for dump in dumps if dump not in joining]
-        unplaced = [dump for dump in apart if dump.volume in volumes and dump.volume not in good]
-        first = restore_commands(complete, {volume: _up_to(joining, good[volume]) for volume in complete}, waiting)
+        unplaced = [dump for dump in apart if dump.volume not in good]
+        newest = {volume: _up_to(joining, good[volume]) for volume in complete}
+        first = restore_commands(volumes, newest, waiting, specs)
         first += _load_commands(unplaced, waiting, needs_node=True)
         sentences.append(_ages_sentence(times_s, now_s))
         sentences.append(f"To restore elsewhere, and lose newer writes: {_quoted(first)}.")
         if later := _load_commands([dump for dump in apart if dump not in unplaced], waiting, needs_node=False):
             sentences.append(f"Then load the newer dump at once: {_quoted(later)}.")
-        sentences += _other_volumes_sentences(volumes, good, dumps, now_s)
         if any(not trouble.spare_node for trouble in waiting if {*trouble.stranded}.intersection(times_s)):
             sentences.append("No other node fits its services yet: add one, or change their constraints.")
     if unsaved := [volume for volume in volumes if volume not in times_s]:
@@ -128,15 +139,10 @@ def with_backups(
     return replace(problem, advice=" ".join(sentences))
 
 
-def _is_needed(dump: SavedDump, lost: Sequence[str], good: Mapping[str, Transfer]) -> bool:
-    """Whether the restore of the `lost` volumes would leave a database with older data than its dump has.
-
-    That includes a database whose node works, since a set takes all its volumes back.
-    """
+def _is_newest(dump: SavedDump, good: Mapping[str, Transfer]) -> bool:
+    """Whether a dump has newer data than the last good backup of its volume."""
     backup = good.get(dump.volume)
-    if dump.volume in lost:
-        return backup is None or backup.stack == dump.stack or backup.created_s < dump.set_s
-    return any(good[volume].stack == dump.stack for volume in lost if volume in good)
+    return backup is None or backup.stack == dump.stack or backup.created_s < dump.set_s
 
 
 def _joins(dump: SavedDump, backup: Transfer) -> bool:
@@ -164,41 +170,48 @@ def _ages_sentence(times_s: Mapping[str, float], now_s: float) -> str:
     return f"The last backup of {', of '.join(ages[:NAMES_SHOWN])}{more}."
 
 
-def _other_volumes_sentences(
-    lost: Sequence[str], good: Mapping[str, Transfer], dumps: Sequence[SavedDump], now_s: float
-) -> Iterator[str]:
-    """Name the further volumes that go back with a set, and how far. Their nodes may still work."""
-    stacks = {good[volume].stack for volume in lost if volume in good} - {""}
-    times_s = {volume: backup.created_s for volume, backup in good.items() if backup.stack in stacks}
-    times_s |= {dump.volume: dump.set_s for dump in dumps}
-    for time_s in sorted(set(times_s.values())):
-        if others := [volume for volume in times_s if times_s[volume] == time_s and volume not in lost]:
-            yield f"This also returns {listing(others)} to a backup that is {_age_words(time_s, now_s)}."
-
-
 # --- Commands
 
 
 def restore_commands(
-    volumes: Sequence[str], good: Mapping[str, Transfer], waiting: Sequence[VolumeTrouble]
+    lost: Sequence[str],
+    good: Mapping[str, Transfer],
+    waiting: Sequence[VolumeTrouble],
+    specs: Sequence[WorkloadSpec] = (),
 ) -> list[str]:
-    """The commands that restore the last good backups of these volumes elsewhere.
+    """The commands that restore the `good` backups of the lost volumes elsewhere.
 
     A set's volumes get one command for their stack, which comes first and alone can load a dump. The other volumes
     of a service follow its first.
     """
     commands: dict[str | tuple[str, ...], str] = {}
-    for volume in sorted(volumes, key=lambda volume: not good[volume].stack):
+    for volume in sorted((volume for volume in lost if volume in good), key=lambda volume: not good[volume].stack):
         backup = good[volume]
         trouble = _trouble_of(volume, backup.stack, waiting)
-        options = _options(backup.repository, backup.snapshot, _spare_node(trouble))
-        if backup.stack:
-            restore = _stack_command(backup.stack, trouble)
-            commands.setdefault(restore, f"{restore} {options}")
-        else:
+        node = _spare_node(trouble)
+        options = _options(backup.repository, backup.snapshot, node)
+        if not backup.stack:
             restore = suggest.restore_volume(volume)
             commands.setdefault(trouble.stranded if trouble else (volume,), f"{restore} {options}")
+            continue
+        services = services_of((trouble and trouble.stack) or backup.stack, specs)
+        has_others = any(not {*kept_volumes(spec)} <= {*lost} for spec in services.values())
+        in_set = [other for other in lost if other in good and good[other].stack == backup.stack]
+        writers = _writers(services, in_set, lost) if has_others else {}
+        if has_others and not any(volume in written for written in writers.values()):
+            commands[(volume,)] = suggest.restore_volume(volume, repository=backup.repository, node=node, wait=True)
+        else:
+            restore = _stack_command(backup.stack, trouble, [*writers])
+            commands.setdefault(restore, f"{restore} {options}")
     return [*commands.values()]
+
+
+def _writers(
+    services: Mapping[str, WorkloadSpec], volumes: Collection[str], lost: Collection[str]
+) -> dict[str, set[str]]:
+    """The services that write any of these volumes, and only lost ones. Each has the volumes that it writes."""
+    written = {name: {*kept_volumes(spec, written=True)} for name, spec in services.items()}
+    return {name: own for name, own in written.items() if own <= {*lost} and not own.isdisjoint(volumes)}
 
 
 def _load_commands(dumps: Sequence[SavedDump], waiting: Sequence[VolumeTrouble], *, needs_node: bool) -> list[str]:

@@ -142,7 +142,7 @@ class Monitor:
         self._sandboxed: set[Subject] = set()
         self._down: dict[str, tuple[str, ...]] = {}
         """The pinned volumes of each node that is down, by the ID of its problem."""
-        self.backups_of: Callable[[str], ClusterBackups] = lambda cluster: ClusterBackups({}, (), ())
+        self.backups_of: Callable[[str], Awaitable[ClusterBackups]] = _no_backups
         """Returns the backups and the running restores of a cluster."""
         self.trace_to_commit: Callable[[ProblemView], ProblemView] = lambda problem: problem
         """Merges a problem into the failure of the pushed commit that has caused it."""
@@ -513,7 +513,7 @@ class Monitor:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found = [*map(self.trace_to_commit, found)]
         caused = (self.trace_to_commit(self.excuse(problem, self.previous(problem))) for problem in causes.problems())
-        found += (self._with_backups(with_rounds(problem, others), wall_s) for problem in caused)
+        found += await self._advised([with_rounds(problem, others) for problem in caused], wall_s)
         problems = {p.id: with_routine(aged(p, self.previous(p), wall_s)) async for p in self._paced(found)}
         facts = self._circumstances(problems.values())
         problems = grouped(with_ways_out(problems.values(), self._ways_out(facts), facts.services), facts)
@@ -539,10 +539,18 @@ class Monitor:
         summaries = {key.name: self._objects[key] for key in stacks if key in self._objects}
         return {name: summary.ways_out for name, summary in summaries.items() if summary.ways_out}
 
-    def _with_backups(self, problem: ProblemView, wall_s: float) -> ProblemView:
+    async def _advised(self, problems: Sequence[ProblemView], wall_s: float) -> list[ProblemView]:
+        """The problems with their advice on backups, which are read once for each cluster that needs them."""
+        needy = (problem for problem in problems if problem.id in self._down or problem.reason == "WaitingForVolume")
+        backups = {cluster: await self.backups_of(cluster) for cluster in sorted({one.cluster for one in needy})}
+        return [
+            self._with_backups(problem, backups[problem.cluster], wall_s) if problem.cluster in backups else problem
+            for problem in problems
+        ]
+
+    def _with_backups(self, problem: ProblemView, backups: ClusterBackups, wall_s: float) -> ProblemView:
         """Name the backups of the volumes that are out of reach. A plain Engine has those that it has backed up."""
         if problem.id in self._down:
-            backups = self.backups_of(problem.cluster)
             good = backups.good
             saved = (
                 name for name, backup in good.items() if node_id(problem.cluster, backup.source_id) == problem.subject
@@ -552,7 +560,6 @@ class Monitor:
             volumes = tuple(saved if is_engine else pinned)
             return advised_node(problem, volumes, self._waiting(problem.cluster), backups, wall_s)
         if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
-            backups = self.backups_of(problem.cluster)
             return advised_wait(problem, trouble, self._waiting(problem.cluster), backups, wall_s)
         return problem
 
@@ -582,3 +589,7 @@ def _put(values: dict[Key, T], key: Key, value: T | None) -> None:
 def _appearance(nodes: Mapping[str, NodeSummary]) -> set[tuple[str, str, bool]]:
     """The facts about nodes that affect the names and states of their replicas."""
     return {(node.id, node.name, node.state in DOWN) for node in nodes.values()}
+
+
+async def _no_backups(cluster: str) -> ClusterBackups:
+    return ClusterBackups({}, (), ())
