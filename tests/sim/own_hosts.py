@@ -125,11 +125,12 @@ class Site:
             [SourceFile("hosts.yaml", texts(documents))], ApplyOptions(adopt=adopt)
         )
 
-    async def apply(self, *documents: object, adopt: bool = False) -> tuple[ChangeView, ...]:
+    async def apply(
+        self, *documents: object, adopt: bool = False, losses: tuple[str, ...] = ()
+    ) -> tuple[ChangeView, ...]:
         assert self.sim.core
-        return await self.sim.core.commands.apply(
-            [SourceFile("hosts.yaml", texts(documents))], Caller("ann"), ApplyOptions(adopt=adopt)
-        )
+        options = ApplyOptions(adopt=adopt, accepted_losses=losses)
+        return await self.sim.core.commands.apply([SourceFile("hosts.yaml", texts(documents))], Caller("ann"), options)
 
     def watch(self, what: str, by_us: bool) -> str | None:
         """No act of ours founds a second Swarm, takes the quorum away, or puts an address into Raft twice."""

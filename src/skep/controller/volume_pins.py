@@ -216,6 +216,12 @@ class Pins:
         workloads = (spec for spec in specs.values() if isinstance(spec, WorkloadSpec))
         return [spec for spec in workloads if spec.cluster in ("", cluster)]
 
+    async def may_stay(self, cluster: str, specs: Sequence[WorkloadSpec]) -> Callable[[str], bool]:
+        """Return a test of whether a volume of these workloads is disposable, or other nodes have its data too."""
+        remote = {pin.volume for pin in (await self.stored(cluster)).values() if pin.exempt == "remote"}
+        disposable = {mount.source for spec in specs for mount in spec.mounts if mount.disposable}
+        return lambda volume: cluster in self.shared or volume in remote or volume in disposable
+
     async def set_policies(self, cluster: str) -> dict[str, tuple[str, StackPolicy]]:
         """The stack and the policy of each declared volume that belongs to a set.
 

@@ -4,7 +4,7 @@ A pin keeps a service on the node that has its volume. After a volume has moved,
 a fallback.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.formats.durations import duration_text
@@ -60,6 +60,27 @@ def unseen_deletion_risk(group: str) -> Risk:
         f"pinned data may be destroyed: skep has not seen the machines of group {group} yet",
         names=(group,),
         remedy="Try again once `skep status` shows them",
+    )
+
+
+def left_data_risk(address: str, data: Mapping[str, Sequence[str]]) -> Risk:
+    """The risk of removing a host that has the only copy of this data, which is given by service."""
+    copies = " and ".join(f"{service} ({', '.join(names)})" for service, names in data.items())
+    return Risk(
+        RiskKind.DATA_LEFT_ON_HOST,
+        f"host {address} leaves with the only copy of the data of {copies}, which is empty on any other host",
+        names=(address,),
+        remedy="Keep the host listed until that data is in a pinned volume, or copied to the other hosts",
+    )
+
+
+def unseen_host_risk(address: str, error: str) -> Risk:
+    """The risk of removing a host while its Swarm does not tell which services run there."""
+    return Risk(
+        RiskKind.DATA_LEFT_ON_HOST,
+        f"host {address} may leave with the only copy of some data: skep cannot list its services ({error})",
+        names=(address,),
+        remedy="Try again once the Swarm answers",
     )
 
 

@@ -9,7 +9,7 @@ from skep.model.json import JsonObject
 from skep.model.swarm.nodes import DRAIN_LABEL, Availability, availability_of
 from skep.model.swarm.service_drain import OWN_LABELS, with_nodes_excluded
 from skep.model.volumes.volumes import with_pins, with_volumes
-from skep.planner.explain.drain_effects import drain_effects, harm
+from skep.planner.explain.drain_effects import drain_effects, harm, only_copies
 
 A = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")
 B = replace(A, id="b", hostname="b", architecture="aarch64")
@@ -103,6 +103,12 @@ def test_data_that_stays_behind_is_named_first(mount: dict[str, object], left: s
 def test_leaving_the_only_copy_of_a_host_folder_needs_force(nodes: str, needs_force: bool) -> None:
     [found] = drain_effects(A, [A, B], [mounting(2, Source="/srv", Type="bind")], tasks(nodes))
     assert (found.effect, found.needs_force) == ("move", needs_force)
+
+
+@pytest.mark.parametrize(("nodes", "leaving", "holders"), [("aa", "a", "a"), ("ab", "a", ""), ("ab", "ab", "ab")])
+def test_a_copy_on_a_node_that_stays_is_enough(nodes: str, leaving: str, holders: str) -> None:
+    found = only_copies(leaving, [A, B], [mounting(2, Source="/srv", Type="bind")], tasks(nodes), lambda _: False)
+    assert found == {node: {"web": ("/srv",)} for node in holders}
 
 
 def test_a_refusal_begins_with_lost_data_and_goes_on_with_waiting_services() -> None:

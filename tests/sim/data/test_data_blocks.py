@@ -8,7 +8,7 @@ import pytest
 
 from skep.controller.loop.observations import FRESH_S, Observations
 from skep.infrakit.group_plugin import CommittedGroups
-from skep.model.errors import RefusedError
+from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key
 from skep.model.views.overview import Attention
 from skep.model.views.views import ApplyOptions, Caller, DryRun
@@ -289,6 +289,58 @@ def test_a_host_with_data_stays_in_the_swarm_when_it_is_no_longer_listed():
         await site.apply(own_hosts.managers(A), own_hosts.workers(B, C, D))
         await site.sim.converged(400)
         assert (site.roles()[B], site.swarm.services.named("db").tasks) == ("worker", [task])
+
+    on_hosts(body)
+
+
+async def with_host_folder(site: Site) -> None:
+    """Add B and C to a group without hosts, and run a service that writes a folder on B."""
+    empty = own_hosts.workers()
+    empty["Properties"]["Allocation"] = {"Size": 0}
+    await site.apply(own_hosts.managers(A), empty)
+    await site.sim.converged(120)
+    files = workload("files", 1) | {"Mounts": ["/srv/files:/files"], "Constraints": [f"node.hostname=={B}"]}
+    await site.apply(own_hosts.workers(B, C), files)
+    await site.sim.converged(120)
+
+
+@pytest.mark.guard
+def test_a_host_with_the_only_copy_of_a_folder_leaves_only_with_consent():
+    async def body(site: Site) -> None:
+        await with_host_folder(site)
+        commands, refusal = site.sim.core.commands, rf"only copy of the data of files \(/srv/files\).*--accept-loss {B}"
+        with pytest.raises(InvalidError, match=refusal):
+            await site.apply(own_hosts.workers(C))
+        with pytest.raises(RefusedError, match=refusal):
+            await commands.rollback(WORKERS, 1, Caller("ann"))
+        with pytest.raises(RefusedError, match=refusal):
+            await commands.delete(WORKERS, Caller("ann"))
+        [plan] = await site.plan(own_hosts.workers(C))
+        assert [remark.losses for remark in plan.remarks if remark.losses] == [(B,)]
+        moving = await site.plan(own_hosts.managers(A, B, C), own_hosts.workers(D))
+        assert not any(remark.losses for plan in moving for remark in plan.remarks)
+        await site.apply(own_hosts.workers(C), losses=(B,))
+        await site.sim.until(lambda _: B not in site.roles(), 400)
+
+    on_hosts(body)
+
+
+def test_a_dead_host_with_a_folder_is_removed_without_consent():
+    async def body(site: Site) -> None:
+        await with_host_folder(site)
+        site.switch(B, on=False)
+        await site.sim.clock.sleep(60)
+        await site.apply(own_hosts.workers(C))
+
+    on_hosts(body)
+
+
+def test_a_host_is_not_removed_unasked_while_its_swarm_is_silent():
+    async def body(site: Site) -> None:
+        await with_host_folder(site)
+        site.switch(A, on=False)
+        with pytest.raises(InvalidError, match=f"host {B} may leave with the only copy"):
+            await site.apply(own_hosts.workers(C))
 
     on_hosts(body)
 

@@ -169,6 +169,23 @@ def test_a_check_of_the_commits_that_fails_is_a_warning(capsys: pytest.CaptureFi
     )
 
 
+def test_an_install_needs_consent_to_remove_a_host_with_a_folder(team: Team) -> None:
+    placed = {"placement": {"constraints": [f"node.hostname=={C}"]}}
+    team.options = None
+    team.restart_server()
+    team.admin.write("shop", web={"image": "web:1", "volumes": ["/srv/cache:/cache"], "deploy": placed})
+    team.install()
+    leader = team.leader()
+    file = SourceFile("machines.yaml", json.dumps(managers(A, B)))
+    leader.machines = machines.Machines("managers", file, Terminal(is_confirmed=True), adopt=False)
+    with pytest.raises(RefusedError, match=f"only copy of the data of shop_web.*`--accept-loss {C}`"):
+        leader.preview_machines(SERVERS, [], [A, B, C])
+    leader.options = replace(leader.options, losses=[C])
+    assert leader.preview_machines(SERVERS, [], [A, B, C]).machines_differ
+    leader.apply_machines(SERVERS, [], [])
+    assert C not in team.admin.site.site.roles()
+
+
 def test_a_pull_rolls_out_a_moved_tag_beside_the_source(synced: Team) -> None:
     site = synced.admin.site
     digest = f"sha256:{'b' * 64}"

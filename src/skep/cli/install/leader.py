@@ -122,7 +122,7 @@ class ApiLeader:
         try:
             if not self.options.adopt:
                 self.machines.check_names(client, known)
-            return self.machines.plan(client, skipped)
+            return self.machines.plan(client, skipped, self.options.losses)
         except CommandError as error:
             if is_final and not is_outage(error):
                 raise
@@ -215,7 +215,7 @@ class ApiLeader:
         self.handover.pause_if_new(self._client(servers))
         if self.rebuilder and self._rebuild_plan:
             self.rebuilder.pause(self._client(servers))
-        self.machines.apply(self._client(servers), skipped, staying)
+        self.machines.apply(self._client(servers), skipped, staying, self.options.losses)
 
     def deliver(
         self,

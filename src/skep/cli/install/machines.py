@@ -104,11 +104,13 @@ class Machines:
                 "Run `skep install --adopt` again."
             ) from error
 
-    def plan(self, client: Client, skipped: Collection[str]) -> list[str]:
-        """The leader's plan for the groups, as lines. Empty if it has nothing to do."""
-        plans: list[PlanView] = post_files(
-            client, "/v1/plan", {"files": self._files(client, skipped, ()), "adopt": self._adopt}
-        )
+    def plan(self, client: Client, skipped: Collection[str], losses: Sequence[str] = ()) -> list[str]:
+        """The leader's plan for the groups, as lines. Empty if it has nothing to do. Raises RefusedError if blocked."""
+        body = {"files": self._files(client, skipped, ()), "adopt": self._adopt, **_consent(losses)}
+        plans: list[PlanView] = post_files(client, "/v1/plan", body)
+        remarks = (remark for plan in plans for remark in remarks_of(plan))
+        if blocks := [plain(remark.full_text) for remark in remarks if remark.severity is Severity.BLOCKED]:
+            raise RefusedError("\n".join(f"cannot apply {self._file.name}, because {text}" for text in blocks))
         return [line for plan in plans if plan["change"] != "unchanged" or plan["actions"] for line in _lines(plan)]
 
     def plan_new_swarm(self) -> list[str]:
@@ -117,12 +119,15 @@ class Machines:
         self._told = as_warnings(text for count in counts for text in count_warnings(count))
         return [remark_line(remark) for remark in self._told]
 
-    def apply(self, client: Client, skipped: Collection[str], staying: Collection[str]) -> None:
+    def apply(
+        self, client: Client, skipped: Collection[str], staying: Collection[str], losses: Sequence[str] = ()
+    ) -> None:
         """Apply the groups, and wait. Raises CommandError unless all hosts but the `skipped` were seen in place."""
 
         def send() -> list[ChangeView]:
             files = self._files(client, skipped, staying)
-            return post_files(client, "/v1/apply", {"files": files, "adopt": self._adopt, "why": WHY})
+            body = {"files": files, "adopt": self._adopt, "why": WHY, **_consent(losses)}
+            return post_files(client, "/v1/apply", body)
 
         changes = next(self._poll(client, send, OUTAGE_S))
         if not staying:  # the notes on an interim list would mislead
@@ -205,6 +210,11 @@ class Machines:
             text = member["doing"] or (f"ready as a {view['role'] or 'machine'}" if is_ready else member["lastError"])
             if text and member["slot"] not in skipped:
                 self._tell(member["slot"] or view["key"], text)
+
+
+def _consent(losses: Sequence[str]) -> dict[str, Sequence[str]]:
+    """The field of a request that accepts losses. An upgrade first asks an older server, which may not know it."""
+    return {"acceptLoss": losses} if losses else {}
 
 
 def _state_line(view: KeyView) -> str:

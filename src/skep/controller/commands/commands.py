@@ -163,9 +163,7 @@ class Commands:
     ) -> tuple[ChangeView, ...]:
         doomed = await to_delete(keys, self._checks, self._topology, cascade=cascade, dissolve=dissolve)
         acceptance = Acceptance(road, by.accepted_losses)
-        judgements = await judge_removals(
-            doomed, self._unsaved, self._catalog, self._topology, self._observations, acceptance
-        )
+        judgements = await judge_removals(doomed, self._checks.risks, self._intake.hosts, acceptance)
         for key, judgement in judgements.items():
             refuse_blocks(f"remove {key}", judgement.remarks)
         for judgement in judgements.values():

@@ -1,14 +1,16 @@
 """Finds the objects that a deletion takes with it, or that keep it from happening."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from skep.controller.admission.checks import Checks
+from skep.controller.admission.data_risks import DataRisks
+from skep.controller.admission.leaving_hosts import LeavingHosts
 from skep.controller.clusters.topology import Place, Topology
+from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.observations import Observations
 from skep.controller.state.sandboxes import sandbox_of
-from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import stack_of
-from skep.controller.unsaved.guard import UnsavedGuard
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.stacks.risks import Risk
@@ -73,30 +75,44 @@ def _dependants(keys: set[Key], places: Sequence[Place]) -> list[Place]:
 
 
 async def judge_removals(
-    keys: Iterable[Key],
-    guard: UnsavedGuard,
-    catalog: SpecCatalog,
-    topology: Topology,
-    observations: Observations,
-    acceptance: Acceptance,
+    doomed: Mapping[Key, bool], data: DataRisks, hosts: HostGroups, acceptance: Acceptance
 ) -> dict[Key, Judgement]:
-    """Judge the data that would go with these objects, unless they are already going.
+    """Judge the data that would go with the objects of `to_delete`, unless they are already going.
 
-    That is the data outside volumes, the volumes of a rescue, and the pinned volumes of a group's machines.
+    That is the data outside volumes, the volumes of a rescue, the pinned volumes of a group's machines, and the
+    unpinned data of hosts that leave.
     """
+    observations = data.observations
     judgements = {}
-    for key in keys:
-        document = await catalog.require(key)
+    for key, leaves in doomed.items():
+        document = await data.catalog.require(key)
         if document.removed:
             continue
         if key.kind is Kind.GROUP:
-            judgements[key] = judge_risks(key.name, await _group_risks(document, topology, observations), acceptance)
+            risks = await _group_risks(document, hosts.topology, observations)
+            risks += await _host_risks(key, doomed, data, hosts) if leaves else ()
+            judgements[key] = judge_risks(key.name, risks, acceptance)
         elif cluster := (await observations.record(key)).made_in:
-            workloads = [owned.key for owned in await observations.owned_by(key)] if key.kind is Kind.STACK else [key]
-            verdict = await guard.of_removal(cluster, [workload.name for workload in workloads])
+            verdict = await data.unsaved.of_removal(cluster, await _workloads(key, observations))
             risks = [*verdict.risks, *(removal_risks(stack_of(document.spec)) if sandbox_of(document) else ())]
             judgements[key] = judge_risks(key.name, risks, acceptance, verdict.settlement)
     return judgements
+
+
+async def _workloads(key: Key, observations: Observations) -> list[str]:
+    """The names of a stack's workloads, or the name of a workload."""
+    return [key.name] if key.kind is Kind.WORKLOAD else [owned.key.name for owned in await observations.owned_by(key)]
+
+
+async def _host_risks(key: Key, doomed: Mapping[Key, bool], data: DataRisks, hosts: HostGroups) -> list[Risk]:
+    """The risks of a group whose hosts leave. If the managers leave too, no service is left to miss its data."""
+    after = [replace(group, removed=True) if group.key in doomed else group for group in await hosts.stored()]
+    groups = hosts.among(after)
+    ended = {group.cluster for other, group in groups.items() if group.role is Role.MANAGER and doomed.get(other)}
+    if key not in groups or groups[key].cluster in ended:
+        return []
+    ending = [name for other in doomed for name in await _workloads(other, data.observations)]
+    return await LeavingHosts(hosts, data.pins).risks(key, after, ending)
 
 
 async def _group_risks(document: SpecDocument, topology: Topology, observations: Observations) -> list[Risk]:

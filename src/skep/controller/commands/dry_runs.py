@@ -113,9 +113,8 @@ class DryRuns:
         checks = self._intake.checks
         topology = self._intake.hosts.topology
         doomed = await to_delete(set(existing), checks, topology, cascade=request.cascade, dissolve=request.dissolve)
-        guard = checks.risks.unsaved
         acceptance = Acceptance(Road.BY_HAND, request.accepted_losses)
-        judgements = await judge_removals(doomed, guard, self._catalog, topology, self._observations, acceptance)
+        judgements = await judge_removals(doomed, checks.risks, self._intake.hosts, acceptance)
         remarks = {key: judgement.remarks for key, judgement in judgements.items()}
         return tuple([with_notes(await self._deletion(one, leave), remarks) for one, leave in doomed.items()])
 

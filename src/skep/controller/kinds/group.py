@@ -1,16 +1,32 @@
 """The handler for groups of machines and of hosts."""
 
-from collections.abc import Awaitable, Callable
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 
+from skep.controller.admission.leaving_hosts import LeavingHosts
 from skep.controller.groups.homes import GroupHomes
 from skep.controller.groups.hosts.backend import HostGroups
-from skep.controller.kinds.members import KindParts, MemberKind
+from skep.controller.kinds.handler import Candidate, Update
+from skep.controller.kinds.members import KindParts, MemberCandidate, MemberKind
 from skep.controller.loop.backend import Backend
 from skep.model.errors import RefusedError
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec
-from skep.model.views.views import ChangeView
+from skep.model.stacks.risks import Road
+from skep.model.views.views import ApplyOptions, ChangeView
+from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
+from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate(MemberCandidate):
+    """A group of a request. Its risks depend on the request's other groups, which may list its hosts."""
+
+    judge: Callable[[], Awaitable[Judgement]]
+
+    async def risks(self) -> Judgement:
+        return await self.judge()
 
 
 class GroupKind(MemberKind):
@@ -25,6 +41,21 @@ class GroupKind(MemberKind):
         super().__init__(parts, backend)
         self._homes = homes
         self._hosts = hosts
+
+    async def admit(self, parsed: ParsedSpec, request: Sequence[Spec], options: ApplyOptions) -> Candidate:
+        acceptance = Acceptance(options.road, options.accepted_losses)
+        return _Candidate(self._parts, parsed, options, partial(self._judge, parsed.spec.key, request, acceptance))
+
+    async def _judge(self, key: Key, request: Sequence[Spec], acceptance: Acceptance) -> Judgement:
+        """Judge the data on the hosts that the request removes from this group."""
+        leaving = LeavingHosts(self._hosts, self._parts.checks.risks.pins)
+        return judge_risks(key.name, await leaving.risks(key, await self._hosts.stored(request)), acceptance)
+
+    async def rolled_back(self, document: SpecDocument, to: int | None, accepted_losses: Collection[str]) -> Update:
+        """A rollback keeps the present hosts, unless its revision has none."""
+        update = await super().rolled_back(document, to, accepted_losses)
+        judgement = await self._judge(document.key, [update.spec], Acceptance(Road.BY_HAND, accepted_losses))
+        return replace(update, remarks=(*update.remarks, *judgement.remarks))
 
     def with_count(self, spec: Spec, count: int) -> Spec:
         assert isinstance(spec, GroupSpec)

@@ -185,14 +185,10 @@ class DrainQueue:
         Without a `report`, it knows the data outside volumes from earlier searches.
         """
         pins = (await self._pins.stored(cluster)).values()
-        remote = {pin.volume for pin in pins if pin.exempt == "remote"}
         specs = await self._pins.workloads(cluster)
         scheduled = {spec.name for spec in specs if spec.schedule and spec.mounts}
-        disposable = {mount.source for spec in specs for mount in spec.mounts if mount.disposable}
+        may_stay = await self._pins.may_stay(cluster, specs)
         finds = await self.finds.running(cluster)
-
-        def may_stay(volume: str) -> bool:
-            return cluster in self._pins.shared or volume in remote or volume in disposable
 
         def predict(node: Node, data: SwarmData) -> Sequence[DrainEffectView]:
             own = {pin.volume for pin in pins if pin.node_id == node.id and not pin.exempt}.union(volumes_on(node))

@@ -77,6 +77,8 @@ class RiskKind(Enum):
     """A rescue is removed, with its volumes."""
     MACHINE_DESTROYED = auto()
     """A group is deleted whose machines have pinned volumes."""
+    DATA_LEFT_ON_HOST = auto()
+    """A host leaves its Swarm with the only copy of a host folder or an unpinned volume."""
     SANDBOX_OPENED = auto()
     """A sandbox that may have its original's data gets a way out."""
     SECOND_WRITER = auto()

@@ -92,9 +92,7 @@ def _with_data(
     if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
         return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
-    on_disk = (mount for mount in map(mount_of, written_mounts(service)) if is_on_disk(mount.driver, mount.options))
-    own = (mount for mount in on_disk if _is_needed(mount, may_stay))
-    volumes = tuple(mount.source or f"the anonymous volume at {mount.target}" for mount in own)
+    volumes = _data_on_disk(service, may_stay)
     if not volumes:
         return effect
     if effect.effect == "stop":
@@ -105,6 +103,38 @@ def _with_data(
     # A service with replicas on other nodes already works with a copy on each.
     needs_force = effect.needs_force or effect.replicas == effect.running
     return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes, needs_force=needs_force)
+
+
+def only_copies(
+    leaving: Collection[str],
+    nodes: Sequence[Node],
+    services: Sequence[Service],
+    tasks: Sequence[Task],
+    may_stay: Callable[[str], bool],
+) -> dict[str, dict[str, tuple[str, ...]]]:
+    """By node ID and service, the host folders and volumes of the services that run only on the `leaving` nodes.
+
+    Nothing runs on a node that is down, and the data of a sandbox does not count.
+    """
+    up = {node.id for node in nodes if node.state != "down"}
+    homes: defaultdict[str, set[str]] = defaultdict(set)
+    for task in tasks:
+        if task.runs and task.node_id in up:
+            homes[task.service_id].add(task.node_id)
+    found: dict[str, dict[str, tuple[str, ...]]] = {}
+    for service in sorted(services, key=lambda service: service.name):
+        data = _data_on_disk(service, may_stay)
+        if data and homes[service.id] <= {*leaving} and SANDBOX_LABEL not in service.labels:
+            for node_id in homes[service.id]:
+                found.setdefault(node_id, {})[service.name] = data
+    return found
+
+
+def _data_on_disk(service: Service, may_stay: Callable[[str], bool]) -> tuple[str, ...]:
+    """Name the host folders and volumes that the service writes, and would miss on another node."""
+    on_disk = (mount for mount in map(mount_of, written_mounts(service)) if is_on_disk(mount.driver, mount.options))
+    own = (mount for mount in on_disk if _is_needed(mount, may_stay))
+    return tuple(mount.source or f"the anonymous volume at {mount.target}" for mount in own)
 
 
 def _is_needed(mount: Mount, may_stay: Callable[[str], bool]) -> bool:

@@ -40,6 +40,7 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
     RiskKind.FILLED_MOUNT_DROPPED:      Severity.BLOCKED,
     RiskKind.RESCUE_DELETED:            Severity.BLOCKED,
     RiskKind.MACHINE_DESTROYED:         Severity.BLOCKED,
+    RiskKind.DATA_LEFT_ON_HOST:         Severity.BLOCKED,
     RiskKind.SANDBOX_OPENED:            Severity.BLOCKED,
     RiskKind.SECOND_WRITER:             Severity.BLOCKED,
     RiskKind.BROKER_RENAMED:            Severity.BLOCKED,

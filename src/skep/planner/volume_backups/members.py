@@ -122,7 +122,7 @@ def members_of(
     default_while = policy.while_ if policy else "stopped"
     whiles = dict(pair for option in options.values() for pair in option.whiles)
     whiles |= dict.fromkeys(dumpers, _RUNNING)  # a dump needs its service running
-    of_proxy = _proxy_volumes(services.values()) if isinstance(policy, StackPolicy) and policy.implied else set()
+    of_proxy = proxy_volumes(services.values()) if isinstance(policy, StackPolicy) and policy.implied else set()
     members: dict[str, Member] = {}
     outside: dict[str, ExcludedMount] = {}
     for name, spec in services.items():
@@ -145,7 +145,7 @@ def members_of(
 _RUNNING: While = "running"
 
 
-def _proxy_volumes(services: Iterable[WorkloadSpec]) -> set[str]:
+def proxy_volumes(services: Iterable[WorkloadSpec]) -> set[str]:
     """The volumes that only the site's proxy mounts. It orders new certificates, and a freeze would halt every site."""
     own: set[str] = set()
     others: set[str] = set()
