@@ -28,3 +28,15 @@ def test_an_unused_secret_holds_up_no_unrelated_or_deployed_stack(roads: Roads, 
     roads.start(road, STORE)
     roads.laptop.secrets.put("shop@env", b"MODE=live\n", replace=True)
     roads.start(road, stack("", "web:2", name="store", environment={"MODE": "${MODE:-test}"}))
+
+
+@pytest.mark.guard
+@pytest.mark.parametrize("road", [Road.INSTALL, Road.PUSH])
+def test_a_damaged_secret_holds_up_a_new_stack_with_unset_variables(roads: Roads, road: Road) -> None:
+    secrets = roads.laptop.secrets
+    secrets.put("shop@env", b"MODE=live\n")
+    secrets.path("shop@env").write_text("<<<<<<< HEAD\n")
+    refused = roads.send(road, STORE)
+    assert not refused.has_succeeded and "MODE, which may be in secrets/shop@env.age" in refused.told
+    roads.start(road, stack(name="store"))
+    roads.start(road, stack("", "web:2", name="store", environment={"MODE": "${MODE:-test}"}))

@@ -194,13 +194,21 @@ def _left_variable_faults(stack: Stack, file: str, files: FolderFiles) -> Iterat
         return
     for owner in _lost_owners(files):
         secret = f"{SECRETS}/{owner}{ENV_SECRET}{SUFFIX}"
-        if lacking := sorted(unset.intersection(_variables_in(files, secret))):
-            yield Fault(
-                f"the new stack would start without {', '.join(lacking)} from {secret}, which belongs to no stack. "
-                f"If you have renamed {owner}, rename that file to {SECRETS}/{stack.name}{ENV_SECRET}{SUFFIX}. "
-                f"Otherwise run `skep secret rm {owner}{ENV_SECRET}`",
-                file=file,
-            )
+        names = _variables_in(files, secret)
+        if names is None:
+            cause = f"{', '.join(sorted(unset))}, which may be in {secret}. That file cannot be read, and"
+            repair = "get that file back from git, and rename it"
+        elif lacking := sorted(unset.intersection(names)):
+            cause = f"{', '.join(lacking)} from {secret}, which"
+            repair = "rename that file"
+        else:
+            continue
+        yield Fault(
+            f"the new stack would start without {cause} belongs to no stack. "
+            f"If you have renamed {owner}, {repair} to {SECRETS}/{stack.name}{ENV_SECRET}{SUFFIX}. "
+            f"Otherwise run `skep secret rm {owner}{ENV_SECRET}`",
+            file=file,
+        )
 
 
 def _lost_owners(files: FolderFiles) -> list[str]:
@@ -211,12 +219,12 @@ def _lost_owners(files: FolderFiles) -> list[str]:
     return [name for name in owners if not (name in stacks and _entries(files, f"{STACKS}/{name}", may_be_file=True))]
 
 
-def _variables_in(files: FolderFiles, secret: str) -> list[str]:
-    """The names in an encrypted `.env`. A damaged one has none, since it must not hold up other stacks."""
+def _variables_in(files: FolderFiles, secret: str) -> list[str] | None:
+    """The names in an encrypted `.env`, or None if it cannot be read."""
     try:
         return EnvText(decode(files.secret(secret) or b"", "replace"), secret).names()
     except (OSError, InvalidError):
-        return []
+        return None
 
 
 def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
