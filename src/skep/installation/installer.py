@@ -108,7 +108,9 @@ class Installer:
         """Plan and run only the steps on the hosts. Returns the hosts' new state, or None after a dry run."""
         self._refuse_new_defaults("the servers do not run this skep yet")
         leader = self._outside.leader
-        preview = leader.preview_machines(self._answering(survey), survey.skipped, self._targets)
+        preview = leader.preview_machines(
+            self._answering(survey), survey.skipped, self._targets, had_source=survey.had_source
+        )
         preview = replace(preview, sections={**preview.sections, "Stacks": [_STACKS_LATER]})
         plan = self._plan_steps(survey, preview, has_builds=False)
         self._show(survey, plan, preview, BuildPlan(), notes)
@@ -213,7 +215,12 @@ class Installer:
         if not plan.is_partial:
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)  # no key and no server is about to change
             preview = self._outside.leader.preview(
-                self._answering(survey), survey.skipped, self._targets, is_final=is_final, is_new=survey.founds
+                self._answering(survey),
+                survey.skipped,
+                self._targets,
+                is_final=is_final,
+                is_new=survey.founds,
+                had_source=survey.had_source,
             )
             builds = await self._plan_builds(survey, preview)
             plan = self._plan_steps(survey, preview, has_builds=bool(builds.builder))

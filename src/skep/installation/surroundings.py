@@ -98,7 +98,12 @@ class Leader(Protocol):
         """Whether the leader was seen to have this version of skep."""
 
     def preview_machines(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        known: Collection[str],
+        *,
+        had_source: bool = False,
     ) -> Preview:
         """Like `preview`, but only for the groups. The servers may have any earlier version."""
 
@@ -113,6 +118,7 @@ class Leader(Protocol):
         *,
         is_final: bool,
         is_new: bool = False,
+        had_source: bool = False,
     ) -> Preview:
         """Compare the folder with the store, also without servers. `known` are all hosts of the installation.
 

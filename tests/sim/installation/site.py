@@ -276,7 +276,7 @@ class Site:
         return self._leader(servers).state.setup.build == self.build
 
     def preview_machines(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str], **_: bool
     ) -> Preview:
         return Preview({}, not servers or self._groups(skipped) != self.applied)
 

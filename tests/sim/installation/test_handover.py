@@ -161,12 +161,16 @@ def test_a_folder_that_lacks_a_deployed_commit_cannot_drop_the_source(synced: Te
     assert "stop following" in leader.preview(SERVERS, [], [A, B, C], is_final=True).sections["Source"][0]
 
 
-def test_a_check_of_the_commits_that_fails_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+@pytest.mark.parametrize(
+    ("handover", "had_source", "warns"),
+    [(Handover(has_commit=bool), True, True), (Handover(has_commit=bool), False, False), (Handover(), True, False)],
+)
+def test_a_failed_check_of_the_commits_warns_where_it_matters(
+    handover: Handover, had_source: bool, warns: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
     client = Mock(**{"get.side_effect": CommandError("no server leads")})
-    Handover().require_pull(client)
-    assert (
-        "cannot check whether this install undoes commits of a git source: no server leads" in capsys.readouterr().out
-    )
+    handover.require_pull(client, had_source=had_source)
+    assert ("undoes commits of a git source: no server leads" in capsys.readouterr().out) is warns
 
 
 def test_an_install_needs_consent_to_remove_a_host_with_a_folder(team: Team) -> None:

@@ -102,10 +102,15 @@ class ApiLeader:
         return client.server_version == __version__
 
     def preview_machines(
-        self, servers: Sequence[SshTarget], skipped: Collection[str], known: Collection[str]
+        self,
+        servers: Sequence[SshTarget],
+        skipped: Collection[str],
+        known: Collection[str],
+        *,
+        had_source: bool = False,
     ) -> Preview:
         client = self._client(servers) if servers else None
-        self.handover.require_pull(client)
+        self.handover.require_pull(client, had_source=had_source)
         groups = self._plan_groups(client, skipped, known, is_final=False)
         self.switch.is_due(installed_defaults(client) if client else None)  # refuses dropped defaults
         return Preview({"Groups": groups}, machines_differ=bool(groups), files=files_of(self.stacks))
@@ -141,10 +146,11 @@ class ApiLeader:
         *,
         is_final: bool,
         is_new: bool = False,
+        had_source: bool = False,
     ) -> Preview:
         client = self._client(servers) if servers else None
         self._previewed_by = client
-        self.handover.require_pull(client)
+        self.handover.require_pull(client, had_source=had_source)
         groups = self._plan_groups(client, skipped, known, is_final=is_final)
         if self.exchange and not (is_new or self._rebuild_plan):
             self.exchange.fetch_if_possible(client)

@@ -122,7 +122,7 @@ class Handover:
     pulls: the install rolls out moved tags, whoever deploys the stacks.
     has_stacks: at the last look, the source had taken the stacks over.
     converted: as from `converted_files`.
-    has_commit: whether the folder has the changes of this commit, or may undo them.
+    has_commit: whether the folder has the changes of this commit. None if it may undo them.
     """
 
     options: SourceOptions | None = None
@@ -132,19 +132,23 @@ class Handover:
     has_stacks: bool = False
     pulls: bool = False
     converted: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    has_commit: Callable[[str], bool] = lambda _: True
+    has_commit: Callable[[str], bool] | None = None
 
     # --- The plan
 
-    def require_pull(self, client: Client | None) -> None:
+    def require_pull(self, client: Client | None, *, had_source: bool) -> None:
         """Raise RefusedError if the folder drops the source, and lacks a commit of its stacks.
 
-        The servers forget these commits with the source, so this must precede their restart.
+        The servers forget these commits with the source, so this must precede their restart. If no leader answers,
+        that is a warning, and only if a host `had_source`.
         """
+        if client is None or self.options or self.has_commit is None:
+            return
         try:
-            view = source_of(client) if client and not self.options else None
+            view = source_of(client)
         except CommandError as error:  # the install may be the repair of the servers
-            say(plain(f"warning: cannot check whether this install undoes commits of a git source: {error}"))
+            if had_source:
+                say(plain(f"warning: cannot check whether this install undoes commits of a git source: {error}"))
             return
         commits = {stack["commit"] for stack in view["stacks"]} if view else set()
         if lacked := sorted(short(commit) for commit in commits if not self.has_commit(commit)):

@@ -140,6 +140,11 @@ class InstallationSurvey:
         return bool(self.wanted.swarm_id or self.sharing)
 
     @property
+    def had_source(self) -> bool:
+        """Whether a host shows that the servers deploy from git, or have done so."""
+        return any(host.has_source for host in self.hosts)
+
+    @property
     def has_quorum(self) -> bool:
         return any(host.swarm.has_quorum for host in self.hosts)
 
