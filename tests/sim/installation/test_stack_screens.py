@@ -144,9 +144,9 @@ def test_plan_names_the_zone_of_a_schedule(site: Site) -> None:
     assert " 03:30:00+01:00 (every day at 02:30 UTC)\n" in site.piped("rollback shop --dry-run")
 
 
-def test_install_warns_of_a_job_whose_tz_is_not_its_zone(site: Site) -> None:
+def test_install_blocks_a_job_whose_tz_is_not_its_zone(site: Site) -> None:
     job = {"image": "blog:1", "environment": {"TZ": "Asia/Tokyo"}, "deploy": {"replicas": 0, **ONCE}}
     site.laptop.write("mail", digest={**job, "x-skep": {"schedule": "0 6 * * *"}})
     plan = site.laptop.plan()
-    assert "every day at 06:00 UTC" in plan
+    assert "stack/mail: blocked" in plan
     assert "add `timezone: Asia/Tokyo` to the service's x-skep" in plan

@@ -35,6 +35,7 @@ from skep.planner.stacks.objects import NAME_MAX, data_of, declared, foreign_net
 from skep.planner.stacks.ports import proxy_clash_text, proxy_ports
 from skep.planner.stacks.private_ports import private_port_faults, private_ports_of
 from skep.planner.stacks.samples import sample_faults
+from skep.planner.stacks.schedule_zones import zone_faults
 from skep.planner.volume_backups.host_folders import folder_faults
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
@@ -70,6 +71,7 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
 def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
     """Refuse new host folders without a backup, new private ports and published passwords, and skipped logins.
 
+    Also refuse new settings that would not work as they read.
     No rebuild or rollback calls this. Those of a removed stack are not new, since a restore needs its deploy.
     """
     before = survey.before
@@ -85,6 +87,7 @@ def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
     yield from sample_faults(survey.spec, {workload.name for workload in (*earlier, *survey.unmanaged())})
     yield from _skipped_guard_faults(survey)
     yield from new_open_path_faults(survey, stored)
+    yield from zone_faults(survey.spec, stored)
 
 
 def _skipped_guard_faults(survey: StackSurvey) -> Iterator[Fault]:

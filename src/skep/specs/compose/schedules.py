@@ -2,12 +2,12 @@
 
 from dataclasses import replace
 
-from skep.model.docker.container_variables import variables_of
 from skep.model.docker.cron_labels import ENABLE, FALSE, PREFIX, TRUE
-from skep.model.formats.timetable import needs_zone, schedule_fault
-from skep.model.formats.zones import is_utc, known_zone, zone_fault
-from skep.model.json import JsonObject, object_at
+from skep.model.formats.timetable import schedule_fault
+from skep.model.formats.zones import zone_fault
+from skep.model.json import JsonObject
 from skep.model.stack import ServiceOptions
+from skep.model.stacks.zone_advice import zone_advice
 from skep.specs.compose import scalars
 from skep.specs.compose.report import Report
 from skep.specs.compose.shapes import EXTENSION, Section
@@ -121,23 +121,10 @@ def with_schedule(options: ServiceOptions, service: Section, report: Report) -> 
 
 
 def warn_of_zone(options: ServiceOptions, service: Section, body: JsonObject, report: Report) -> None:
-    """Warn of a schedule that is read in UTC although its service has another `TZ`. `body` is the service spec.
-
-    Users expect `TZ` to apply, as it does to cron inside a container. Reading it now would move existing schedules.
-    """
-    if not options.schedule or options.timezone or schedule_fault(options.schedule):
-        return
-    variables = variables_of(object_at(body, "TaskTemplate", "ContainerSpec"))
-    name = variables.get("TZ", "").removeprefix(":")  # the C library allows a colon in front
-    if not name or is_utc(name) or not needs_zone(options.schedule):
-        return
-    # Any other value may be a secret, and `timezone` would refuse it.
-    line = f"`timezone: {known_zone(name)}`" if known_zone(name) else "a line such as `timezone: Europe/Berlin`"
-    message = (
-        "the job is due in UTC, because the variable TZ does not apply to its schedule; "
-        f"add {line} to the service's x-skep, or `timezone: UTC` to keep these times"
-    )
-    report.warn_occasionally(service.section(EXTENSION).at("schedule"), message, service.place.path)
+    """Warn of a schedule that is read in UTC although its service has another `TZ`. The server refuses a new one."""
+    if advice := zone_advice(options, body):
+        message = f"the job is due in UTC, because {advice}"
+        report.warn_occasionally(service.section(EXTENSION).at("schedule"), message, service.place.path)
 
 
 def check_deploy(service: Section, *, restarts: bool, is_awaited: bool, report: Report) -> None:
