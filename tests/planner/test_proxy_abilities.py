@@ -9,7 +9,7 @@ from skep.model.json import JsonObject
 from skep.model.stack import StackContents
 from skep.planner.doctor.held_request_lines import missing_hold_lines
 from skep.planner.domains.certificates import CertificateSource, certificate_sources
-from skep.planner.domains.proxy_abilities import has_transports, keeps_names_inside, reloads_quickly
+from skep.planner.domains.proxy_abilities import has_transports, keeps_names_inside, lacks_transports, reloads_quickly
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 
@@ -90,3 +90,21 @@ def test_names_stay_inside_with_ndots(options: list[str], expected: bool) -> Non
 )
 def test_the_doctor_names_the_steps_that_are_no_added_lines(proxy: JsonObject, step: str) -> None:
     assert step in " ".join(missing_hold_lines(proxy).steps)
+
+
+SWARM, DYNAMIC = "--providers.swarm", "--providers.file.directory=/dynamic"
+
+
+@pytest.mark.parametrize(
+    ("container", "is_certain"),
+    [
+        ({"Args": [SWARM]}, True),
+        ({"Args": [SWARM, DYNAMIC], "Configs": [{"File": {"Name": "/dynamic/tls.yaml"}, "ConfigName": "c"}]}, True),
+        ({"Args": [SWARM, DYNAMIC], "Configs": [{"File": {"Name": "/dynamic/skep.yaml"}, "ConfigName": "c"}]}, False),
+        ({"Args": [SWARM, DYNAMIC], "Mounts": [{"Target": "/dynamic"}]}, False),
+        ({"Args": [SWARM, DYNAMIC]}, False),
+        ({}, False),
+    ],
+)
+def test_files_that_skep_cannot_see_may_have_the_transports(container: dict[str, object], is_certain: bool) -> None:
+    assert lacks_transports({"TaskTemplate": {"ContainerSpec": container}}) is is_certain

@@ -189,11 +189,14 @@ def test_the_doctors_lines_give_the_proxy_of_0_7_its_transports(site: Site, has_
         site = replace(site, root=authority.cert_pem.bytes().decode())
         (site.folder / "ca.pem").write_text(site.root)
     start_proxy(site, old)
-    services = {"web": backend("tls", 1, scheme="https")}
-    assert "tls.test will be down" in " ".join(site.deploy("notes", json.dumps({"services": services})).split())
+    file = site.folder / "notes.yml"
+    file.write_text(json.dumps({"services": {"web": backend("tls", 1, scheme="https")}}))
+    refused = site.skep.call("stack", "deploy", "-c", str(file), "--resolve-image=never", "notes")
+    assert "tls.test would be down" in " ".join(refused.stderr.split())
 
     report = site.skep.call("doctor").stdout
     print(report)
     start_proxy(site, with_suggestion(old, report.rpartition("\n\n")[2]))
+    site.deploy("notes", file.read_text())
     eventually(lambda: site.get("tls.test"), (200, router_mark("notes_web")))
     assert json.loads(site.skep.call("doctor", "-o", "json").stdout)["suggestions"] == []

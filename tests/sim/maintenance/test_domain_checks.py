@@ -11,6 +11,7 @@ import yaml
 from skep.installation.proxy_stack import PROXY_FILE, proxy_stack
 from skep.model.doctor.doctor import Check, Finding
 from skep.model.domains.proxy_settings import FILES_FLAG, QUICK_RELOAD_FLAG
+from skep.model.errors import InvalidError
 from skep.model.remarks import Severity
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.spec import StackSpec
@@ -281,11 +282,14 @@ async def test_plans_warn_while_the_proxy_lacks_what_a_key_needs(site):
     await site.deploy_proxy(PROXY_0_7)
     assert warnings(await plan_shop()) == []
     site.web["x-skep"] |= {"sticky": True, "scheme": "https"}
-    down, lossy = warnings(await plan_shop())
-    assert "shop.test will be down" in down
-    assert "releases of shop_web can fail requests" in lossy
+    with pytest.raises(InvalidError, match=r"x-skep.scheme: shop.test would be down, because proxy_traefik lacks"):
+        await plan_shop()
 
     assert warnings(await site.deploy_proxy(NEW)) == []
     site.web["x-skep"]["hold"] = False
     assert warnings(await plan_shop()) == []
-    assert warnings(await site.deploy_proxy(PROXY_0_7)) == [down, lossy]
+    down, lossy = warnings(await site.deploy_proxy(PROXY_0_7))
+    assert "shop.test will be down" in down
+    assert "releases of shop_web can fail requests" in lossy
+    site.web["deploy"]["replicas"] = 1
+    assert warnings(await plan_shop())[:2] == [down, lossy]

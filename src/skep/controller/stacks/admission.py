@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from skep.controller.admission.conflicts import is_port_taken, published_ports, publishing_workloads
 from skep.controller.stacks.network_changes import proxy_faults
-from skep.controller.stacks.routing import domain_faults, new_open_path_faults
+from skep.controller.stacks.routing import domain_faults, new_open_path_faults, new_scheme_faults
 from skep.controller.stacks.sandbox_checks import sandbox_faults
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.state.stack_history import stack_of
@@ -87,6 +87,7 @@ def undecided_faults(survey: StackSurvey) -> Iterator[Fault]:
     yield from sample_faults(survey.spec, {workload.name for workload in (*earlier, *survey.unmanaged())})
     yield from _skipped_guard_faults(survey)
     yield from new_open_path_faults(survey, stored)
+    yield from new_scheme_faults(survey, stored)
     yield from zone_faults(survey.spec, stored)
 
 

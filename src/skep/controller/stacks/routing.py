@@ -23,7 +23,7 @@ from skep.planner.stacks import domains
 from skep.planner.stacks.clashes import clash_warnings
 from skep.planner.stacks.closed_routes import closed_notes
 from skep.planner.stacks.open_paths import open_path_faults, open_paths
-from skep.planner.stacks.proxy_needs import unmet_needs
+from skep.planner.stacks.proxy_needs import scheme_faults, unmet_needs
 from skep.planner.stacks.routes import Reachable, reachable, services_of
 
 
@@ -54,6 +54,14 @@ def new_open_path_faults(survey: StackSurvey, stored: StackSpec | None) -> Itera
         before = open_paths(declared) | open_paths([live.spec for live in survey.services.values()])
         others = [service for stack in _other_stacks(survey).values() for service in stack.contents.services]
         yield from open_path_faults(survey.spec.contents.services, others, after, before)
+
+
+def new_scheme_faults(survey: StackSurvey, stored: StackSpec | None) -> Iterator[Fault]:
+    """Refuse a new `scheme` that the proxy cannot serve. `stored` is the stack before the request."""
+    services = survey.spec.contents.services
+    if survey.cluster.kind not in CONTAINER_CLUSTERS and any(one.options.scheme == "https" for one in services):
+        proxies = [*filter(is_proxy_spec, _specs_after(survey))]
+        yield from scheme_faults(services, stored.contents.services if stored else (), proxies)
 
 
 def routing_notes(survey: StackSurvey) -> list[Remark]:

@@ -34,6 +34,12 @@ def has_transports(spec: JsonObject) -> bool:
     return TRANSPORTS_NAME in _read_names(spec)
 
 
+def lacks_transports(spec: JsonObject) -> bool:
+    """Whether the spec proves that the proxy has no such file. It may be in a mounted folder, or in the image."""
+    reads_image = bool(setting(spec, FOLDER) or setting(spec, FILE)) and not _read_names(spec)
+    return reads_swarm(spec) and not (has_transports(spec) or unreadable_files(spec) or reads_image)
+
+
 def keeps_names_inside(spec: JsonObject) -> bool:
     """Whether Docker never asks the host's resolver for a service's name. The last `ndots` counts, unless it is 0."""
     options = list_at(spec, "TaskTemplate", "ContainerSpec", "DNSConfig", "Options")
