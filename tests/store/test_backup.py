@@ -137,7 +137,8 @@ async def test_a_backup_names_no_place_outside_the_state_directory(
 ) -> None:
     back_up(state, tmp_path / "b")
     made = apsw.Connection(str(tmp_path / "b"))
-    for path in ("../outside", "/outside", "certs/../../outside", "other"):
+    named = ("named/../outside", f"named/{tmp_path}/outside", "named/skep.db-wal", "named/host-id", "named/")
+    for path in ("../outside", "/outside", "certs/../../outside", "other", *named):
         made.execute("INSERT INTO kept_file VALUES (?, 384, x'00')", (path,))
     made.close()
     restore(tmp_path / "b", tmp_path / "fresh")

@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -217,14 +217,14 @@ def _host(settings: Settings, home: Path) -> Host:
 # --- skep backup and skep restore
 
 
-def back_up(settings: Settings, target: Path) -> backup.BackupResult:
-    """Back up the store, and the files of this server's state directory. Servers may be running."""
+def back_up(settings: Settings, target: Path, named: Sequence[Path] = ()) -> backup.BackupResult:
+    """Back up the store, the files of this server's state directory, and the `named` ones. Servers may be running."""
     configure("error", settings.log_format)
     if settings.store.kind == "sqlite":
-        return backup.back_up(settings.state_dir, target, Path(settings.store.name))
+        return backup.back_up(settings.state_dir, target, Path(settings.store.name), named)
     documents = asyncio.run(_read(settings))
     copy.require_state(str(settings.store), documents)
-    return backup.back_up(settings.state_dir, target, documents)
+    return backup.back_up(settings.state_dir, target, documents, named)
 
 
 def restore(settings: Settings, source: Path, *, force: bool = False) -> backup.BackupResult:

@@ -473,10 +473,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     An empty variable counts as unset. `uid` and `cores` default to this process's. Raises InvalidError with every error
     and its source.
     """
-    user = os.getuid() if uid is None else uid
-    overrides = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
-    state_dir = _path(overrides.get("state_dir")) or default_state_dir(env, user)
-    config = _path(overrides.get("config")) or state_dir / "skep.toml"
+    overrides, state_dir, config = _locate(flags, env, os.getuid() if uid is None else uid)
     document, faults = read_document(config, named="config" in overrides, may_be_pipe=True)
     given = _from_file(document, config, faults) | overrides
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
@@ -490,6 +487,36 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
         raise InvalidError(faults)
     core_count = cores or os.cpu_count() or 1
     return replace(settings, source=source, call_limit=settings.call_limit or 2 * core_count)
+
+
+def _locate(flags: Flags, env: Mapping[str, str], uid: int) -> tuple[dict[str, Given], Path, Path]:
+    """The values of the flags and variables, the state directory, and the settings file."""
+    overrides = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
+    state_dir = _path(overrides.get("state_dir")) or default_state_dir(env, uid)
+    return overrides, state_dir, _path(overrides.get("config")) or state_dir / "skep.toml"
+
+
+def named_files(flags: Flags, env: Mapping[str, str]) -> list[Path]:
+    """The settings file, and the files that the settings name, even if these are invalid. Some may not exist.
+
+    A server of an installation has none: its folder has them all, and its key must stay out of backups.
+    """
+    overrides, state_dir, config = _locate(flags, env, os.getuid())
+    document, faults = read_document(config, named=False)
+    if "installation" in document:
+        return []
+    found = [config]
+
+    def read(path: Path) -> bytes:
+        found.append(path)
+        return path.read_bytes()
+
+    words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
+    settings = _settings(_from_file(document, config, faults) | overrides, words, state_dir, config, faults, read)
+    paths = [settings.tls_cert, settings.tls_key, settings.tls_client_ca, settings.store_key]
+    paths += (path for tls in settings.cluster_tls for path in (tls.files.ca, tls.files.cert, tls.files.key))
+    paths += (f"{settings.store_tls}/{name}" for name in _FOLDER_FILES if settings.store_tls)
+    return [*found, *(Path(path) for path in paths if path)]
 
 
 def check_document(document: Mapping[str, object], config: Path, read: ReadFile) -> list[Fault]:

@@ -16,11 +16,15 @@ from skep.store.state_dir import HOST_FILE, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUME
 STORE = "skep.db"
 KEPT_FILES = (KEY_FILE, "skep.toml", "certs/**/*", "notify/*", "m/*.tags.json")
 """Files that cannot be recreated: keys, settings, certificates, receivers' secrets, and tags added to machines."""
+OUTSIDE = "outside"
+"""The folder of the state directory that gets the restored files from other places, under their full paths."""
 RESTORED_DOCUMENT = "restored"
 """Tells the next controller that the recorded pending actions are stale (controller/state/specs.py)."""
 
 _IGNORED_FILES = frozenset({HOST_FILE, "lock", "skep.toml"})
 """A state directory with only these files counts as empty."""
+_NAMED = "named/"
+"""In a backup, this precedes the path of each further file that the settings name."""
 _TABLE = "CREATE TABLE kept_file (path TEXT PRIMARY KEY NOT NULL, mode INTEGER NOT NULL, value BLOB NOT NULL) STRICT"
 _FORGET_CLUSTERS = """DELETE FROM document WHERE key LIKE 'cluster/%'
     AND 'spec/group/' || substr(key, length('cluster/') + 1) IN (SELECT key FROM document)"""
@@ -42,11 +46,14 @@ class BackupResult:
     files: int
 
 
-def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None = None) -> BackupResult:
+def back_up(
+    folder: Path, target: Path, store: Path | Mapping[str, bytes] | None = None, named: Sequence[Path] = ()
+) -> BackupResult:
     """Write a consistent copy of the state directory to `target` (0600), even while a server uses it.
 
-    `store` is the SQLite file if it is elsewhere, or the documents of a shared store. Raises NotFoundError if there is
-    no state, and RefusedError if the store is closed, or `target` exists and is not a backup.
+    `store` is the SQLite file if it is elsewhere, or the documents of a shared store. `named` are the files of the
+    settings. Raises NotFoundError if there is no state, and RefusedError if the store is closed, or `target` exists and
+    is not a backup.
     """
     check_library(apsw.sqlite_lib_version())
     store = folder / STORE if store is None else store
@@ -61,7 +68,7 @@ def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None
                 copy_database(source, draft)
             with closing(_open(draft)) as copy:
                 refuse_closed(copy.execute("SELECT value FROM document WHERE key = ?", (CLOSED_PATH,)).get)
-                files = _add_files(copy, folder)
+                files = _add_files(copy, folder, named)
                 specs = _count_specs(copy)
             put_in_place(draft, target)
         finally:
@@ -232,14 +239,24 @@ def _open(path: Path) -> apsw.Connection:
     return connection
 
 
-def _add_files(copy: apsw.Connection, folder: Path) -> int:
+def _add_files(copy: apsw.Connection, folder: Path, named: Sequence[Path]) -> int:
     """Add the small files to the copy, and return their number."""
-    found = [path for pattern in KEPT_FILES for path in sorted(folder.glob(pattern)) if path.is_file()]
+    kept = (path for pattern in KEPT_FILES for path in sorted(folder.glob(pattern)))
+    names = {path: path.relative_to(folder).as_posix() for path in kept}
+    for path in (Path(os.path.normpath(path.absolute())) for path in named):
+        place = path.relative_to(folder) if path.is_relative_to(folder) else OUTSIDE / path.relative_to("/")
+        names.setdefault(path, _NAMED + place.as_posix())
+    rows = [(name, path.stat().st_mode & 0o777, path.read_bytes()) for path, name in names.items() if path.is_file()]
     copy.execute(_TABLE)
-    for path in found:
-        row = (path.relative_to(folder).as_posix(), path.stat().st_mode & 0o777, path.read_bytes())
-        copy.execute("INSERT INTO kept_file VALUES (?, ?, ?)", row)
-    return len(found)
+    copy.executemany("INSERT INTO kept_file VALUES (?, ?, ?)", rows)
+    return len(rows)
+
+
+def misplaced_files(folder: Path) -> dict[Path, Path]:
+    """The restored files from outside the state directory whose own places are empty, each with that place."""
+    copies = sorted(path for path in (folder / OUTSIDE).rglob("*") if path.is_file())
+    places = {copy: "/" / copy.relative_to(folder / OUTSIDE) for copy in copies}
+    return {copy: place for copy, place in places.items() if not os.path.lexists(place)}
 
 
 def _is_backup(connection: apsw.Connection) -> bool:
@@ -250,11 +267,18 @@ def _files_in(copy: apsw.Connection) -> Files:
     """The files in a backup. Unexpected paths are skipped, because the backup is untrusted input."""
     if not _is_backup(copy):
         return ()
-    return [
-        (path, mode & 0o755, value)
-        for path, mode, value in copy.execute("SELECT path, mode, value FROM kept_file")
-        if ".." not in PurePosixPath(path).parts and path.startswith((KEY_FILE, "skep.toml", "certs/", "notify/", "m/"))
-    ]
+    rows = copy.execute("SELECT path, mode, value FROM kept_file")
+    return [(path.removeprefix(_NAMED), mode & 0o755, value) for path, mode, value in rows if _is_expected(path)]
+
+
+def _is_expected(name: str) -> bool:
+    """Whether a backup's file stays inside the state directory, and replaces neither its store, lock nor host ID."""
+    path = PurePosixPath(name.removeprefix(_NAMED))
+    if path.is_absolute() or ".." in path.parts or not path.parts:
+        return False
+    if name.startswith(_NAMED):
+        return path.parts[0] not in (HOST_FILE, "lock") and not path.parts[0].lstrip(".").startswith(STORE)
+    return name.startswith((KEY_FILE, "skep.toml", "certs/", "notify/", "m/"))
 
 
 def _write(folder: Path, path: str, mode: int, value: bytes) -> None:

@@ -2,12 +2,14 @@
 
 import os
 import re
+import shlex
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from skep.cli.grammar.settings_flags import Flag, settings_of
-from skep.cli.terminal.output import emit
+from skep.cli.grammar.settings_flags import Flag, given_flags, settings_of
+from skep.cli.terminal.output import emit, plain
+from skep.settings.load import named_files
 from skep.system.folders import absolute, state_dir
 
 if TYPE_CHECKING:
@@ -17,7 +19,8 @@ if TYPE_CHECKING:
 def back_up(file: str, form: str, **flags: Flag) -> None:
     """Back up skep's own state, not your data, to one file.
 
-    Saves the store and the state directory. For the data in volumes, use `skep stack backup` or `skep volume backup`.
+    Saves the store, the state directory, and the files that the settings name. For the data in volumes, use
+    `skep stack backup` or `skep volume backup`.
 
     Servers may keep running. The backup contains all specs, their history, private keys, certificates and settings.
     Only its owner can read it. An existing backup at FILE is replaced once the new one is complete.
@@ -29,17 +32,18 @@ def back_up(file: str, form: str, **flags: Flag) -> None:
     """
     folder = _folder(flags)
     target = absolute(file)
+    named = named_files(given_flags(flags), os.environ)
     if _names_a_store(flags):
         from skep.server import store_commands  # noqa: PLC0415 - the whole server
 
         settings = settings_of(flags)
         source = str(settings.store)
-        done = store_commands.back_up(settings, target)
+        done = store_commands.back_up(settings, target, named)
     else:
         from skep.store import backup  # noqa: PLC0415 - the server's store
 
         source = str(folder)
-        done = backup.back_up(folder, target)
+        done = backup.back_up(folder, target, named=named)
     _report(done, form, f"backed up {source} to {done.path}")
 
 
@@ -75,7 +79,19 @@ def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
                 f"skep: the restored skep.toml names another store. To restore that one too, run this command "
                 f"again with --force. To use {folder} instead, remove the setting `store`\n"
             )
+    _name_misplaced_files(folder)
     _report(done, form, f"restored {target}")
+
+
+def _name_misplaced_files(folder: Path) -> None:
+    """Print a command for each file that the server lacks. A restore itself writes only into the state directory."""
+    from skep.store.backup import misplaced_files  # noqa: PLC0415 - the server's store
+
+    for copy, place in misplaced_files(folder).items():
+        command = shlex.join(["install", "-D", "-m", "600", str(copy), str(place)])
+        sys.stderr.write(
+            plain(f"skep: the settings name {place}, which is missing. To put it back, run `{command}`") + "\n"
+        )
 
 
 def _folder(flags: dict[str, Flag]) -> Path:
