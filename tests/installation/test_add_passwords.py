@@ -4,9 +4,11 @@ import re
 import shlex
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from skep.installation.projects import published
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import read_stacks
 from skep.specs.compose.reader import Stack
@@ -147,6 +149,12 @@ def test_only_the_committed_values_of_env_files_are_samples(secrets: Secrets) ->
     for command in commands:
         assert run_skep(*shlex.split(f"{command}=new")).code == 0
     assert not samples(secrets)
+
+
+def test_a_sample_that_cannot_be_read_is_named(secrets: Secrets, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(published, "read_limited", Mock(side_effect=PermissionError(13, "Permission denied")))
+    result = add(web("env_file: .env") | {".env": "A_KEY=sample", ".env.example": "A_KEY=sample"})
+    assert ".env.example: skep cannot read that file (Permission denied)" in " ".join((result.out + result.err).split())
 
 
 def test_an_encoded_password_in_a_url_is_named_as_the_other_side(secrets: Secrets) -> None:

@@ -6,7 +6,13 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from skep.installation.projects.passwords import replace_passwords
 from skep.installation.projects.project import Project, escaped
-from skep.installation.projects.published import Published, sample_marks, variables_in, written_variables
+from skep.installation.projects.published import (
+    Published,
+    sample_marks,
+    unread_sample_warnings,
+    variables_in,
+    written_variables,
+)
 from skep.installation.projects.settings_secrets import needs_secret, replace_config
 from skep.installation.projects.sketch import PASSWORDS_ORIGIN, Override, Sketch, as_written
 from skep.model.errors import RefusedError
@@ -36,6 +42,7 @@ def is_confidential(project: Project, path: str, content: bytes, target: str = "
 def take_files(sketch: Sketch) -> None:
     """Copy or encrypt all files but the mounted ones. Raises RefusedError or InvalidError."""
     project = sketch.project
+    sketch.warnings += unread_sample_warnings(project)
     replacement = replace_passwords(sketch, variables_in(_text(project, project.dotenv)))
     for path, content in project.texts.items():
         if path not in project.variable_files:

@@ -3,6 +3,7 @@
 A mark has the digest of the value. So a deploy is refused only for the samples that nobody has changed.
 """
 
+import os
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
@@ -107,15 +108,32 @@ def _published_versions(project: Project, path: str) -> list[str]:
     return samples if is_copy else [decode(project.texts[path], "replace")]
 
 
+def unread_sample_warnings(project: Project) -> Iterator[str]:
+    """Warn of each sample env file that cannot be read, since its passwords then look like the user's own."""
+    for path in sorted(path for path, is_sample in _env_files(project).items() if is_sample):
+        try:
+            if path.is_file():
+                read_limited(path)
+        except OSError as error:
+            name = os.path.relpath(path, project.files.root)
+            yield f"change each password that is copied from {name}: skep cannot read that file ({error.strerror})"
+
+
 def _env_texts(project: Project) -> Iterator[str]:
-    """The env files in and above the project. A sample counts even in a download without git."""
+    """The published texts of the env files. A sample counts even in a download without git."""
+    for path, is_sample in _env_files(project).items():
+        yield _text_of(path) if is_sample else committed_text(str(path))
+
+
+def _env_files(project: Project) -> dict[Path, bool]:
+    """The env files in and above the project, each with whether it is only a sample."""
     root = Path(project.files.root)
     top = git_output(root, "rev-parse", "--show-cdup")
     above = root.parents[: 1 if top is None else top.count("../")]
     files = {*map(Path, project.files.search(str(root))), *(path for folder in above for path in _entries(folder))}
     read = {Path(path) for path in project.variable_files.intersection(project.texts)}
-    for path in read.union(file for file in files if is_env_name(file.name)):
-        yield _text_of(path) if is_sample_name(path.name) and path not in read else committed_text(str(path))
+    found = read.union(file for file in files if is_env_name(file.name))
+    return {path: is_sample_name(path.name) and path not in read for path in found}
 
 
 def _entries(folder: Path) -> list[Path]:
