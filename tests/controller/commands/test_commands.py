@@ -430,6 +430,14 @@ def test_a_retry_is_a_new_generation_of_the_same_spec() -> None:
     at_a_desk(body)
 
 
+def test_a_repeated_removal_of_a_stack_advises_no_adoption() -> None:
+    async def body(desk: Desk) -> None:
+        with pytest.raises(NotFoundError, match="there is no stack shop; it may be removed already"):
+            await desk.commands.delete(Key.parse("stack/shop"), Caller("ann"))
+
+    at_a_desk(body)
+
+
 def test_what_is_being_removed_is_not_retried_and_freeing_it_ends_the_removal() -> None:
     """W23: what its cluster holds up for ever can be left to itself; an apply of the name is another life (W22)."""
 

@@ -144,7 +144,7 @@ class Commands:
 
         With `dissolve`, the hosts of a managers' group leave their Swarm, which ends it.
         """
-        await self._catalog.require(key)
+        await self._catalog.require(key, to_delete=True)
         await self._writer.require_generation(key, by.if_generation)
         return await self._delete({key}, by, cascade=cascade, dissolve=dissolve, again=again, road=road)
 

@@ -93,7 +93,7 @@ class DryRuns:
 
     async def of_command(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
         """Return a plan for each affected object. Only a cascading delete has more than one."""
-        await self._catalog.require(key)
+        await self._catalog.require(key, to_delete=request.command == "delete")
         if request.command == "delete":
             return await self._deletions([key], request)
         await self._observations.refresh(key)

@@ -97,20 +97,22 @@ class SpecCatalog:
         stored = await self._store.get(spec_path(key))
         return self._document(stored) if stored else None
 
-    async def require(self, key: Key) -> SpecDocument:
+    async def require(self, key: Key, *, to_delete: bool = False) -> SpecDocument:
         document = await self.get(key)
         if document is None:
-            raise await self._not_found(key)
+            raise await self._not_found(key, to_delete=to_delete)
         return document
 
-    async def _not_found(self, key: Key) -> NotFoundError:
+    async def _not_found(self, key: Key, *, to_delete: bool = False) -> NotFoundError:
         """Build the error for a missing key. It suggests an object of another kind with this name, or else a similar
         name.
         """
         keys = [document.key for document in await self.list()]
         hint = next((f"; did you mean the {other.kind} {other.name}?" for other in keys if other.name == key.name), "")
         hint = hint or did_you_mean(key.name, (other.name for other in keys if other.kind is key.kind))
-        if key.kind is Kind.STACK and not hint:
+        if key.kind is Kind.STACK and to_delete:
+            hint = hint or "; it may be removed already: see `skep stack ls`"
+        elif key.kind is Kind.STACK and not hint:
             hint = f"; if Docker deployed it, take it over with `skep stack deploy -c FILE {key.name} --adopt`"
         return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
 
