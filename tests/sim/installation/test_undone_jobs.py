@@ -56,6 +56,7 @@ def abandon_release(admin: Admin, *, had_job: bool) -> SimRepository:
     assert running_tag(admin, "shop_worker") == "v2"
     [problem] = admin.run(admin.site.core.status.problems())
     assert "shop_worker. Do not run it" in problem.error
+    assert problem.advice.startswith("Correct a faulty job before the next release")
     repository = replace(copy.deepcopy(admin.restic.repository), locks=[])
     retag(repository.snapshots, len(repository.snapshots), ORIGIN_TAG, f"{ORIGIN_TAG}lost")
     return repository

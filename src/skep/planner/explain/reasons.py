@@ -255,7 +255,10 @@ SIDE_RULES = {
         "",
     ),
     "JobsUndone": Rule(
-        NEVER, "a restore has undone jobs", "The next release runs those that a service waits for.", next=""
+        NEVER,
+        "a restore has undone the work of jobs",
+        "Correct a faulty job before the next release, which runs it again if a service waits for it.",
+        next="",
     ),
     "Orphaned": Rule(NEVER, "has orphaned services", "`{prune}` deploys the current files, and removes them.", next=""),
     "RemovedElsewhere": Rule(
