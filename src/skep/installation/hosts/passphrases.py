@@ -63,7 +63,12 @@ async def _add_to_agent(key: str) -> bool:
 async def _ssh_add(*arguments: str) -> int:
     stderr = subprocess.DEVNULL if arguments == ("-l",) else None
     process = await asyncio.create_subprocess_exec("ssh-add", *arguments, stdout=subprocess.DEVNULL, stderr=stderr)
-    return await process.wait()
+    try:
+        return await process.wait()
+    finally:
+        if process.returncode is None:  # the login was given up, and this prompt would take the next answer
+            process.terminate()
+            await process.wait()
 
 
 def _start_agent() -> None:
