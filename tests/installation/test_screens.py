@@ -109,7 +109,9 @@ def test_a_missing_tag_is_refused_without_a_question(site: ScreenSite) -> None:
     assert "could not deploy stack/notes" in screen.last.text
 
 
-def test_a_rebuild_ends_with_its_losses_and_the_way_on(tmp_path: Path) -> None:
+@pytest.fixture
+def wiped(tmp_path: Path) -> Iterator[ScreenSite]:
+    """New hosts, with the folder and the backups of an earlier site."""
     with screen_site(tmp_path) as lost:
         shown("install")
         lost.back_up()
@@ -120,16 +122,32 @@ def test_a_rebuild_ends_with_its_losses_and_the_way_on(tmp_path: Path) -> None:
     with screen_site(tmp_path) as site:
         site.admin.restic.repositories[REPOSITORY.url] = repository
         site.admin.restic.numbers = count(10**6)
-        unsaved = {"x-skep": {"backup": False}, "volumes": {"pages": {}}}
-        site.admin.write("wiki", top=unsaved, web={"image": "web:1", "volumes": ["pages:/pages"]})
-        screen = shown("install", "--restore")
+        yield site
+
+
+def test_a_rebuild_ends_with_its_losses_and_the_way_on(wiped: ScreenSite) -> None:
+    unsaved = {"x-skep": {"backup": False}, "volumes": {"pages": {}}}
+    wiped.admin.write("wiki", top=unsaved, web={"image": "web:1", "volumes": ["pages:/pages"]})
+    screen = shown("install", "--restore")
     gap = "volume wiki_pages of wiki_web: it has no backup policy"
     assert len(screen.lines) < 3 * LINES
     for risk in (f"Will not come back: {gap}", "charge customers", "the folder forgets the Swarm"):
         assert risk in at_question(screen).text
     last = screen.last.text
     assert re.search(r"written later: stack/notes: backup \w+ of .* stack/shop: backup \w+ of ", last)
-    for fact in (f"Not brought back: {gap}", f"{DOMAINS} are not probed", "commit installation.json", "`skep resume`"):
+    for fact in (f"Not brought back: {gap}", f"{DOMAINS} are not probed", "Commit installation.json", "`skep resume`"):
         assert fact in last
     assert "five certificates a week" in last
     assert screen.text.count("not probed while") == 1
+
+
+@pytest.mark.guard
+def test_a_rehearsal_is_closed_and_advises_no_commit_or_resume(wiped: ScreenSite) -> None:
+    screen = shown("install", "--rehearse")
+    assert "cannot reach the outside" in at_question(screen).text
+    assert "This is a rehearsal. Commit nothing." in screen.last.text
+    for advice in ("Commit installation.json", "skep resume", "charge customers"):
+        assert advice not in screen.text
+    assert {"shop_db", "shop_web", "notes_app", "blog_web"} <= wiped.admin.site.ways_out().keys()
+    assert [name for name, is_open in wiped.admin.site.ways_out().items() if is_open] == ["proxy_traefik"]
+    assert "cannot become a real site" in shown("install", code=1).text

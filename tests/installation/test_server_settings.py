@@ -89,6 +89,15 @@ async def test_a_server_reads_the_values_and_secrets_of_the_folder(secrets, tmp_
     assert "hunter2" not in repr((files, read_settings(secrets.folder, secrets)))
 
 
+def test_a_rehearsals_server_gets_no_receiver(secrets, tmp_path):
+    assert not loaded(files_of(secrets), tmp_path).installation.is_rehearsal
+    files = read_settings(secrets.folder, secrets).for_rehearsal().server_files("192.0.2.21", is_shared=False)
+    settings = loaded(files, tmp_path)
+    assert not settings.notify
+    assert (settings.installation.is_rehearsal, settings.installation.wants_alerts) == (True, False)
+    assert VALUES["hook"].strip() not in b"".join(files.files.values())
+
+
 @pytest.mark.parametrize(("address", "listens"), [("192.0.2.11", "192.0.2.11:7538"), ("fd00::1", "[fd00::1]:7538")])
 async def test_the_shared_store_is_the_local_engine_under_no_second_name(secrets, tmp_path, address, listens):
     settings = loaded(files_of(secrets, secrets.folder.settings_path.read_text(), address), tmp_path)

@@ -1033,7 +1033,8 @@ class OverviewChange(TypedDict):
 class PauseView(TypedDict):
     """Whether the site is paused, and the work that a pause holds. `heartbeats` names receivers.
 
-    `isRebuilding`: `skep install --restore` has not finished. `hasSource`: the site deploys from git."""
+    `isRebuilding`: `skep install --restore` has not finished. `hasSource`: the site deploys from git.
+    `isRehearsal`: the pause cannot end."""
 
     isPaused: bool
     schedules: list[PausedSchedule]
@@ -1041,6 +1042,7 @@ class PauseView(TypedDict):
     repositories: list[str]
     isRebuilding: bool
     hasSource: bool
+    isRehearsal: bool
 
 class PausedSchedule(TypedDict):
     """A schedule that waits for the end of the pause. `kind` is a title, such as `job schedules`."""

@@ -6,7 +6,7 @@ as in an upgrade, a first pass changes only the hosts. A second pass then plans 
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,7 +23,7 @@ from skep.model.hosts.host_platform import Platform
 from skep.model.installation.installation import HostState
 from skep.planner.installation.firewall import data_paths, lacks_routes
 from skep.planner.installation.obstacles import hosts_to_ask, obstacle_notes, obstacle_refusals, port_claims
-from skep.planner.installation.refusals import refusals, running_site_refusal
+from skep.planner.installation.refusals import living_site_refusals, refusals, running_site_refusal
 from skep.planner.installation.steps import STARTS, Act, InstallPlan, answering, leads, plan_install
 from skep.planner.installation.survey import Consent, InstallationSurvey, addresses, platform_of
 from skep.planner.installation.text import plan_lines, plan_notes, short_plan, shortfalls
@@ -31,6 +31,9 @@ from skep.specs.endpoints import SshTarget
 
 SETTLE_S = 40.0
 """After the loss of a leader, the Swarm's election and skep's own take up to 35 s together."""
+
+EARLIER_HOSTS_S = 10.0
+"""The longest time for which a rebuild waits for its earlier hosts. After a disaster, they may never answer."""
 
 _STACKS_LATER = (
     "skep cannot show the stacks yet, because only servers with this skep can plan them. "
@@ -72,7 +75,8 @@ class Installer:
             survey = await self._examine_all()
             claims = port_claims(survey, self._outside.workloads)
             obstacles = await self._obstacles(hosts_to_ask(survey, claims))
-            if reasons := [*refusals(survey), *obstacle_refusals(survey, claims, obstacles)]:
+            reasons = [*refusals(survey), *obstacle_refusals(survey, claims, obstacles)]
+            if reasons := reasons or [*living_site_refusals(survey, await self._earlier_hosts(survey))]:
                 raise RefusedError("\n".join([*reasons, "Nothing was changed."]))
             notes = [*obstacle_notes(survey, obstacles)]
             if not self._lacks_planner(survey):
@@ -171,6 +175,18 @@ class Installer:
         if survey.founds:
             return not self._consent.may_found
         return not self._consent.restore or (survey.rebuilds and self._wanted.swarm_id in ("", *survey.swarm_ids))
+
+    async def _earlier_hosts(self, survey: InstallationSurvey) -> list[HostState]:
+        """The recorded hosts that answer soon, if a rebuild takes an unlisted one for lost. They are only read."""
+        consent = self._consent
+        is_moved = survey.founds and not self._folder.marker.hosts.keys() <= set(self._wanted.listed)
+        if not (consent.restore and is_moved) or consent.rehearse or consent.new_swarm:
+            return []
+        outside = self._outside
+        async with HostVisit(self._folder, outside.connect, outside.holder, locks=False, is_brief=True) as visit:
+            with suppress(SkepError, TimeoutError):
+                await asyncio.wait_for(visit.add_unlisted(), EARLIER_HOSTS_S)
+        return visit.own
 
     def _survey(self) -> InstallationSurvey:
         states = (self._states[address] for address in self._targets if address in self._states)

@@ -11,7 +11,7 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
@@ -88,7 +88,7 @@ class FolderSettings:
     With a `source`, the servers get the installation's `id` and its key. No server gets `builder`, the address of the
     host that builds. `new_certificate` is the servers' certificate in `files`, if the folder does not have it yet.
     With `records_on_servers`, the folder has no record of its builds. `log_days` is for the hosts, and not the servers.
-    `switches` are those of `_SWITCHES` that the folder sets.
+    `switches` are those of `_SWITCHES` that the folder sets, and `rehearsal`.
     """
 
     name: str
@@ -139,6 +139,19 @@ class FolderSettings:
     def logins(self) -> bytes:
         """The logins of `[registries]`, as Docker's `config.json`. Empty without any."""
         return self.files.get(LOGINS_FILE, b"")
+
+    @property
+    def is_rehearsal(self) -> bool:
+        return self.switches.get("rehearsal", False)
+
+    def for_rehearsal(self) -> "FolderSettings":
+        """The settings of a rehearsal's servers. They get no receiver, so they can send no alert or heartbeat."""
+        return replace(
+            self,
+            document={key: value for key, value in self.document.items() if key != "notify"},
+            files={place: content for place, content in self.files.items() if not place.startswith("notify.")},
+            switches={**self.switches, "alerts": False, "rehearsal": True},
+        )
 
     def login_for(self, image: str) -> str:
         """The folder's login for an image's registry as the value of X-Registry-Auth, or ""."""

@@ -19,6 +19,7 @@ from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.folder import BUILDS_FILE, SUFFIX, env_secret_file
 from skep.model.remarks import Remark
 from skep.model.restic.restic import Repository
+from skep.planner.sandboxes.rehearsals import rehearsed
 from skep.planner.stack_backups.usual_policy import Surroundings, on_new_swarm
 from skep.source.age_key import stack_secret
 from skep.source.setup import setup_digests
@@ -73,6 +74,15 @@ def sandbox_reader(folder: Folder, secrets: Secrets, source: str, name: str) -> 
         return (read_sandbox(replace(files, records=records or {}), folder.marker.name, source, name),)
 
     return read
+
+
+def for_rehearsal(read: StackReader) -> StackReader:
+    """The same reader, with each `spec` closed. Only `stack.contents` stay as the files have them."""
+
+    def closed(stack: FolderStack) -> FolderStack:
+        return replace(stack, spec=rehearsed(stack.spec), completed=stack.completed and rehearsed(stack.completed))
+
+    return lambda records=None: tuple(map(closed, read(records)))
 
 
 def _frozen(files: FolderFiles) -> FolderFiles:

@@ -129,7 +129,8 @@ class StepRunner:
         marker = replace(marker, controller=survey.controller, hosts=logins_to_record(marker, survey, self.targets))
         stamp = record_change(self.folder, marker, survey.hosts, survey.wanted.stamp.version, self.preview)
         commit = "" if self._may_write_folder_later() else stamp.commit
-        self._last_stamp = replace(stamp, is_rebuilding=survey.rebuilds, commit=commit)
+        stamp = replace(stamp, is_rebuilding=survey.rebuilds, is_rehearsal=survey.consent.rehearse)
+        self._last_stamp = replace(stamp, commit=commit)
         await stamp_hosts(self.folder, (self.hosts[address] for address in step.hosts), self._last_stamp)
         if survey.founds and marker.swarm_id:
             self.folder.save_marker(replace(self.folder.marker, swarm_id=""))

@@ -39,6 +39,7 @@ def read_installed(table: object, config: Path, faults: list[Fault]) -> Installe
                 revoked = names_in(files.get(REVOKED_FILE, b"").decode())
                 own = Installed(name, address, digest_of(files), LOGINS_FILE in files, revoked=revoked)
                 encrypt = bool(switches["encrypt"]) if "encrypt" in switches else None
+                own = replace(own, is_rehearsal=switches.get("rehearsal") is True)
                 return replace(own, wants_alerts=switches.get("alerts") is not False, encrypt=encrypt)
             except (OSError, ValueError) as error:
                 message = f"a file of this server cannot be read: {error}. Run `skep install`"

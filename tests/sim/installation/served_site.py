@@ -10,7 +10,10 @@ from skep.model.installation.installed import (
     RepositoryOffer,
     ServerReply,
 )
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stacks.open_ports import open_ports
 from skep.model.volume_backups.transfers import Transfer, TransferKind
+from skep.planner.stacks.objects import references
 from tests.fakes.restic import REPOSITORY
 from tests.sim.loop import run
 from tests.sim.own_hosts import A, B, C, managers
@@ -55,6 +58,16 @@ class ServedSite(Installation):
         """The contents of the Swarm's secrets."""
         objects = self.site.swarm.objects
         return sorted(objects.contents[secret.id].decode() for secret in objects.listed("secret"))
+
+    def ways_out(self) -> dict[str, bool]:
+        """By name, whether each service of a stack has a port, or lacks internal networks."""
+        networks = self.site.swarm.objects.listed("network")
+        internal = {network.id for network in networks if network.spec.get("Internal")}
+        found = {}
+        for service in (service for service in self.site.swarm.services.listed() if NAMESPACE_LABEL in service.labels):
+            joined = {name for kind, name in references(service.spec) if kind == "network"}
+            found[service.name] = any(open_ports(service.spec)) or not joined or not joined <= internal
+        return found
 
     async def ended(self) -> Transfer:
         while (record := self.core.transfers.records.of(CLUSTER, VOLUME)).active:

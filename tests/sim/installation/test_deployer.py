@@ -111,6 +111,7 @@ def change_swarm(site: Site, **fields: object) -> None:
 
 OBSTACLES: dict[str, Callable[[Site], object]] = {
     "--restore` has not finished": lambda site: restamp(site, is_rebuilding=True),
+    "a rehearsal has set up": lambda site: restamp(site, is_rehearsal=True),
     "another installation": lambda site: restamp(site, installation="other"),
     "not in the Swarm that the folder records": lambda site: change_swarm(site, id="other"),
     "two copies of the Swarm": lambda site: change_swarm(site, managers=(A,)),

@@ -245,7 +245,7 @@ def test_new_swarm_leaves_a_running_swarm_alone() -> None:
     assert not installed().install(new_swarm=True)
 
 
-def test_a_rehearsal_never_logs_in_to_the_original_hosts() -> None:
+def test_a_new_swarm_never_logs_in_to_the_original_hosts() -> None:
     rehearsal = Site().list([D])
     rehearsal.folder.marker = installed().folder.marker
     rehearsal.install(new_swarm=True)
@@ -255,7 +255,7 @@ def test_a_rehearsal_never_logs_in_to_the_original_hosts() -> None:
 
 def test_a_copy_with_other_addresses_does_not_empty_the_original_hosts() -> None:
     told = refusal(installed().list([D]), adopt=True)
-    assert f"would move the installation away from {A}, {B}, {C}. For a rehearsal, add --restore" in told
+    assert f"would move the installation away from {A}, {B}, {C}. For a rehearsal, add --rehearse" in told
 
 
 def test_a_rehearsal_that_still_lists_an_original_host_is_refused() -> None:
@@ -515,7 +515,7 @@ def test_a_restore_refuses_to_change_a_running_site(managers: list[str], stack: 
 
 def test_a_rehearsal_logs_in_to_no_unlisted_host() -> None:
     site = installed().list([D, E])
-    site.install(restore=True, is_dry=True)
+    site.install(restore=True, rehearse=True, is_dry=True)
     assert (site.is_rebuild, {address for address, *_ in site.points}) == (True, {D, E})
 
 

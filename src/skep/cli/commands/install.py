@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -16,7 +16,7 @@ from skep.cli.install.leader import ApiLeader
 from skep.cli.install.logins import ServerLogins
 from skep.cli.install.machines import Machines
 from skep.cli.install.records import RecordExchange
-from skep.cli.install.report import DRY_RUN, ask_to_commit, asking_to_commit, begin_plan, name_sandboxes, reporting
+from skep.cli.install.report import DRY_RUN, asking_to_commit, begin_plan, name_sandboxes, reporting
 from skep.cli.install.room import make_room
 from skep.cli.install.short.console import InstallTerminal, TimedBuilder
 from skep.cli.install.source import Handover, converted_files, ignore_warnings
@@ -24,6 +24,7 @@ from skep.cli.install.stacks.options import Pull, StackOptions
 from skep.cli.install.terminal import Terminal, interruptible, lock_holder
 from skep.cli.terminal.board import is_brief
 from skep.cli.terminal.errors import CommandError, blocked_dry_run
+from skep.cli.terminal.output import say
 from skep.installation.builds.builder import FolderBuilder, Freshness, is_outdated
 from skep.installation.builds.for_rebuild import RebuildBuilder
 from skep.installation.builds.records import FolderRecords
@@ -36,7 +37,7 @@ from skep.installation.installer import Installer
 from skep.installation.program import build_id, fetch
 from skep.installation.secrets import Secrets
 from skep.installation.server_settings import FolderSettings, read_settings
-from skep.installation.stack_files import first_install_faults, setup_of, stack_reader
+from skep.installation.stack_files import first_install_faults, for_rehearsal, setup_of, stack_reader
 from skep.installation.surroundings import Program, Surroundings
 from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError
@@ -85,7 +86,8 @@ def install(
     An unchanged tag keeps its running image. --pull rolls out the tags that have moved, also with a [source].
 
     With --restore, it rebuilds the site from its backups on wiped or spare hosts, and leaves it paused until `skep
-    resume`. It changes no running site, and no host that the folder does not list.
+    resume`. It changes no running site, and no host that the folder does not list. To try that while the site still
+    runs, use --rehearse in a copy of the folder. Its services cannot reach the outside, and it cannot be resumed.
 
     FOLDER comes from `skep init`. The default is the installation around the working directory.
 
@@ -99,9 +101,8 @@ def install(
     folder = Folder.open_with_commit(path)
     is_short = is_brief(verbose=verbose)
     terminal = InstallTerminal(is_confirmed=confirmed) if is_short else Terminal(is_confirmed=confirmed)
-    allowed = Consent(**consent)
+    allowed = _consent(consent, pulls=pull)
     _require_restore(allowed, {"--at": at_s, "--start-empty": empty, "--any-version": any_version, "--images": images})
-    _exclude_restore(allowed, {"--pull": pull, "--new-defaults": allowed.new_defaults})
     allowed = _take_new_defaults(folder, allowed)
     settings, exchange = _read(folder, allowed, builds=build, checks_commits=confirmed and not any_commit)
     program = _program(wheels or os.environ.get("SKEP_WHEELS"))
@@ -129,7 +130,7 @@ def _install(
     folder = exchange.secrets.folder
     builder = _builder(leader, terminal, exchange)
     outside = _surroundings(folder, leader, terminal, program, builder)
-    commit = asking_to_commit(folder, exchange.records, "install", may_rehearse=allowed.restore)
+    commit = nullcontext() if allowed.rehearse else asking_to_commit(folder, exchange.records, "install")
     with closing(leader), interruptible(), reporting(leader.domain_lines, verbose=verbose) as result:
         begin_plan(folder, ignored_parts(folder, leader.stacks), leader.handover.converted)
         name_sandboxes(folder)
@@ -238,10 +239,13 @@ def _require_restore(allowed: Consent, options: Mapping[str, object]) -> None:
         raise CommandError(f"{given[0]} needs --restore")
 
 
-def _exclude_restore(allowed: Consent, options: Mapping[str, object]) -> None:
-    """Raise CommandError if one of these options is given with --restore."""
-    if allowed.restore and (given := [name for name, value in options.items() if value]):
-        raise CommandError(f"{given[0]} cannot be used with --restore. Rebuild the site first")
+def _consent(flags: Mapping[str, bool], *, pulls: bool) -> Consent:
+    """The consent of these flags, where --rehearse implies --restore. Raises CommandError if a rebuild excludes one."""
+    allowed = Consent(**{**flags, "restore": flags["restore"] or flags["rehearse"]})
+    if allowed.restore and (pulls or allowed.new_defaults):
+        given = "--pull" if pulls else "--new-defaults"
+        raise CommandError(f"{given} cannot be used with --restore. Rebuild the site first")
+    return allowed
 
 
 def _take_new_defaults(folder: Folder, allowed: Consent) -> Consent:
@@ -280,8 +284,8 @@ def _run_installer(
         if folder.marker != before and settings.new_certificate:
             certificates = InstalledCertificates(secrets)
             certificates.save_server_pair(settings.new_certificate)
-            files = f"{display_path(certificates.path)}/, which has a new certificate for the servers"
-            ask_to_commit(files, may_rehearse=allowed.restore)
+            if not allowed.rehearse:
+                say(f"Commit {display_path(certificates.path)}/, which has a new certificate for the servers.")
 
 
 def _handover(secrets: Secrets, settings: FolderSettings, stacks: Sequence[FolderStack], allowed: Consent) -> Handover:
@@ -322,6 +326,9 @@ def _read(
     with _collecting(faults):
         settings = read_settings(folder, secrets)
     read = stack_reader(folder, secrets, settings.repositories if settings else None)
+    if allowed.rehearse:
+        settings = settings and settings.for_rehearsal()
+        read = for_rehearsal(read)
     records = FolderRecords(folder, on_servers=settings is not None and settings.records_on_servers)
     purpose = Purpose.BUILD if builds else Purpose.INSTALL
     exchange = RecordExchange(secrets, read, records, purpose, checks_commits=builds and checks_commits)

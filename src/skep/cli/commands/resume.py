@@ -4,11 +4,13 @@ from skep.cli.connection.client import Client
 from skep.cli.install.servers import RESUME_SOURCE
 from skep.cli.install.terminal import Terminal
 from skep.cli.responses import PauseView
+from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import say
+from skep.model.installation.installed import NO_RESUME
 
 WARNING = (
     "warning: the old site must be gone for good. Otherwise both sites run each job, either one's heartbeat hides the "
-    "death of the other, and a later rebuild may restore the wrong site's data. Never resume a rehearsal."
+    "death of the other, and a later rebuild may restore the wrong site's data."
 )
 UNFINISHED = (
     "warning: `skep install --restore` has not finished, so data may be missing. Jobs would run without it, and new "
@@ -19,8 +21,8 @@ UNFINISHED = (
 def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
     """Start the schedules, heartbeats and backups of a rebuilt site.
 
-    `skep install --restore` leaves them paused, because it may be a rehearsal. This command shows what will start, and
-    asks. Each schedule starts with its next due time. The old site must be gone for good.
+    `skep install --restore` leaves them paused, because the old site may still run. This command shows what will start,
+    and asks. Each schedule starts with its next due time. The old site must be gone for good. A rehearsal is refused.
 
     \b
     Examples:
@@ -29,6 +31,8 @@ def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
     """
     pause = client.get("/v1/installation/pause", returns=PauseView)
     terminal = Terminal(is_confirmed=confirmed)
+    if pause.get("isRehearsal"):
+        raise CommandError(NO_RESUME)
     if not pause["isPaused"]:
         say("No changes: the site is not paused. To resume a stack, use `skep stack resume NAME`.")
         return

@@ -721,6 +721,7 @@ COMMANDS = (
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
             switch("new_swarm", "--new-swarm", help="Create a Swarm although the folder records another one."),
             switch("restore", "--restore", help="Create a Swarm, and restore the data before the stacks start."),
+            switch("rehearse", "--rehearse", help="Try --restore on spare hosts, with no way out and no alerts."),
             option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),
             option("empty", "--start-empty", metavar="VOLUME", many=True, help="With --restore: do without its data."),
             switch("any_version", "--any-version", help="With --restore: take a database's files of any version."),

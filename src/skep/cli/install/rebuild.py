@@ -1,7 +1,7 @@
 """Rebuilds a site for `skep install --restore`: opens the repositories, plans the restores, and deploys the stacks."""
 
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
 
@@ -27,11 +27,11 @@ from skep.model.installation.rebuild import RebuildImages
 from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack_backups.gaps import GapKind
-from skep.model.volumes.volumes import is_on_disk
 from skep.planner.domains.certificates import may_use_lets_encrypt, orders_at_start
 from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
 from skep.planner.installation.rebuild_stacks import as_it_ran
+from skep.planner.sandboxes.rehearsals import keeps_ports, remote_volumes
 from skep.planner.stack_backups.gaps import ClusterContents, gaps
 from skep.planner.stack_backups.serving import serving
 from skep.planner.stack_backups.usual_policy import Surroundings, possible_repositories, uncovered_volumes
@@ -50,7 +50,7 @@ _WEEKLY_LIMIT = (
     "Each proxy orders its own, and Let's Encrypt issues only five certificates a week for the same name. "
     "If a proxy hits that limit, `skep status` says when it can order again."
 )
-_REHEARSED = "If this is a rehearsal, do none of that. To end it, erase its hosts and this copy of the folder."
+_REHEARSED = "This is a rehearsal. Commit nothing. To end it, erase its hosts and this copy of the folder."
 _AS_IT_RAN = (
     "The stacks start as they ran at the backup. The next deploy releases the folder's versions, even one that you had "
     "rolled back, so revert that in the folder. To start them on the restored data now, add --images folder."
@@ -134,19 +134,30 @@ class Rebuilder:
             if data
             else "Nothing to restore."
         ]
-        receivers = self._settings.alert_receivers
-        mounts = (mount for workload in self._workloads for mount in workload.mounts if mount.type == "volume")
-        remote = {mount.source for mount in mounts if not is_on_disk(mount.driver, mount.options)}
+        heading = "Rehearsal" if self._settings.is_rehearsal else "A real rebuild"
         return {
             "Data": [*dict.fromkeys(data), *old_hosts(self._workloads, nodes)],
             GAPS: [*self._gaps],
-            "Also in a rehearsal": [
-                "Services and one-time jobs run with their real secrets, so they can send mail or charge customers.",
-                *(f"Volume {name} is on no node's disk, so it may be the real site's." for name in sorted(remote)),
-                *([f"Alerts go to the real receivers: {', '.join(receivers)}."] if receivers else ()),
-                "The site stays paused: it runs no schedule or heartbeat, and writes nothing to a repository.",
-            ],
+            heading: [*self._outside_effects()],
         }
+
+    def _outside_effects(self) -> Iterator[str]:
+        """The plan's lines on what the site can do beyond its hosts."""
+        services = [service for stack in self.stacks for service in stack.stack.contents.services]
+        remote = sorted({name for service in services for name in remote_volumes(service)})
+        if self._settings.is_rehearsal:
+            yield "Services and jobs cannot reach the outside, and publish no port."
+            for proxy in filter(keeps_ports, services):
+                yield f"Only the proxy {proxy.body['Name']} keeps its ports and a way out. It resolves no outside name."
+            yield from (f"Volume {name} is on no node's disk, so an empty one takes its place." for name in remote)
+            yield "The site sends no alert or heartbeat, runs no schedule, and writes nothing to a repository."
+            return
+        yield "Services and one-time jobs run with their real secrets, so they can send mail or charge customers."
+        yield from (f"Volume {name} is on no node's disk, so it may be the old site's." for name in remote)
+        if receivers := self._settings.alert_receivers:
+            yield f"Alerts go to the real receivers: {', '.join(receivers)}."
+        yield "The site stays paused: it runs no schedule or heartbeat, and writes nothing to a repository."
+        yield "To only try the rebuild, run `skep install --rehearse` instead."
 
     def losses(self) -> list[str]:
         """Sum up the plans of a rebuild that has finished, since they have scrolled away."""
@@ -161,6 +172,8 @@ class Rebuilder:
 
     def resume_advice(self) -> list[str]:
         """The last lines of a rebuild. Traefik repeats a failed order of certificates only when it restarts."""
+        if self._settings.is_rehearsal:
+            return [_REHEARSED]
         proxies = [
             workload.stack
             for workload in self._workloads
@@ -171,7 +184,7 @@ class Rebuilder:
             for stack in sorted({proxy.stack for proxy in proxies})
         )
         limit = [_WEEKLY_LIMIT] if any(may_use_lets_encrypt(proxy.body) for proxy in proxies) else []
-        return [_RESUME, *restarts, *limit, _REHEARSED]
+        return [_RESUME, *restarts, *limit]
 
     def pause(self, client: Client) -> None:
         self.is_paused = pause_site(client)

@@ -114,9 +114,7 @@ def reporting(domain_report: Callable[[], Sequence[str]], *, verbose: bool) -> I
 
 
 @contextmanager
-def asking_to_commit(
-    folder: Folder, records: FolderRecords, command: str, *, may_rehearse: bool = False
-) -> Iterator[None]:
+def asking_to_commit(folder: Folder, records: FolderRecords, command: str) -> Iterator[None]:
     """Ask the user to commit the records that the block changes, also after a failure."""
     before = folder.marker
     try:
@@ -131,9 +129,4 @@ def asking_to_commit(
             say("If you amend or rebase that commit, commit the file instead.")
         elif files := [display_path(folder.path / file) for file, has_changed in changes.items() if has_changed]:
             verb = "records" if len(files) == 1 else "record"
-            ask_to_commit(f"{' and '.join(files)}, which {verb} this {command}", may_rehearse=may_rehearse)
-
-
-def ask_to_commit(files: str, *, may_rehearse: bool) -> None:
-    """Ask the user to commit these files. Those of a rehearsal would replace the real site's."""
-    say(f"Unless this is a rehearsal, commit {files}." if may_rehearse else f"Commit {files}.")
+            say(f"Commit {' and '.join(files)}, which {verb} this {command}.")

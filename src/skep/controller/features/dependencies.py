@@ -87,6 +87,10 @@ class Options:
         """Whether new overlay networks are encrypted."""
         return self.installed is not None and self.installed.encrypt is True
 
+    @property
+    def is_rehearsal(self) -> bool:
+        return self.installed is not None and self.installed.is_rehearsal
+
 
 async def _no_engine(which: ImageName) -> str:
     raise NotFoundError("this server has no engine to build images on")

@@ -154,7 +154,8 @@ class Objects:
         static = world.static
         drivers = ObjectDrivers(clusters, static, core.node_engines.if_known, encrypts=core.options.encrypts)
         objects = StackObjects(catalog, drivers, world.secrets, core.event_log)
-        surveyor = Surveyor(catalog, core.topology, clusters, static, objects, core.options.controller)
+        options = core.options
+        surveyor = Surveyor(catalog, core.topology, clusters, static, objects, options.controller, options.is_rehearsal)
         images = StackImages(
             core.observations, core.client_logins, RecentImages(world.clock, core.group_images), core.builds
         )

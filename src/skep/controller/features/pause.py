@@ -3,7 +3,8 @@
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
 from skep.model.alerts import ReceiverKind
-from skep.model.installation.installed import PauseView
+from skep.model.errors import RefusedError
+from skep.model.installation.installed import NO_RESUME, PauseView
 from skep.planner.explain.server_problems import SERVER, pause_problem
 from skep.store.documents import REBUILDS_PATH
 
@@ -36,6 +37,7 @@ class PauseFeature(Feature):
             tuple(options.repositories),
             is_rebuilding=bool(await self._core.store.list(REBUILDS_PATH)),
             has_source=options.source is not None,
+            is_rehearsal=options.is_rehearsal,
         )
 
     async def pause(self, who: str) -> PauseView:
@@ -46,6 +48,8 @@ class PauseFeature(Feature):
 
     async def resume(self, who: str) -> PauseView:
         self._core.observations.require_started()
+        if self._core.options.is_rehearsal:
+            raise RefusedError(NO_RESUME)
         if await self._pause.end():
             await self._announce("SiteResumed", f"resumed by {who}")
         return await self.view()

@@ -28,6 +28,7 @@ from skep.planner.render.container_spec import BUILTIN_NETWORKS
 from skep.planner.render.docker_limits import faults_on
 from skep.planner.render.service_spec import CONTROLLER_LABEL
 from skep.planner.render.stack_service import mode_of, origin_of
+from skep.planner.sandboxes.rehearsals import open_stack_faults
 from skep.planner.stacks import compose_projects
 from skep.planner.stacks import on_engine as engine_stacks
 from skep.planner.stacks.domains import NO_PROXY, domain_path
@@ -52,6 +53,8 @@ def stack_faults(survey: StackSurvey, *, adopt: bool) -> Iterator[Fault]:
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
     yield from sandbox_faults(survey)
+    if survey.is_rehearsal:
+        yield from _lasting(open_stack_faults(survey.spec, survey.inventory.objects))
     yield from _defaults_faults(survey)
     yield from _name_faults(survey, adopt)
     yield from compose_projects.faults(survey.new_workloads(), survey.containers)

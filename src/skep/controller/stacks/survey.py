@@ -48,6 +48,7 @@ class StackSurvey:
     abandoned_jobs: as in `Deploy`.
     site: the way in which the stack is deployed, which advice must fit.
     closed_routes: the spec of their carrier, if the Swarm has one.
+    is_rehearsal: as in `Installed`.
     """
 
     spec: StackSpec
@@ -72,6 +73,7 @@ class StackSurvey:
     abandoned_jobs: tuple[str, ...] = ()
     site: SiteKind = SiteKind.PLAIN
     closed_routes: JsonObject | None = None
+    is_rehearsal: bool = False
 
     def leaves(self, name: str) -> bool:
         """Whether the service is one of the `abandoned_jobs`."""
@@ -160,6 +162,7 @@ class Surveyor:
     static: StaticClusters
     objects: StackObjects
     controller: str
+    is_rehearsal: bool = False
 
     async def locate(self, spec: StackSpec, request: Sequence[Spec]) -> str:
         """Return the stack's cluster. Raises RefusedError if there is none, or if the stack runs on another one."""
@@ -211,6 +214,7 @@ class Surveyor:
             neighbours=[other for other in request if other.key != spec.key and other.key in local],
             inventory=Inventory(spec.name),
             site=self.catalog.site_of(before),
+            is_rehearsal=self.is_rehearsal,
         )
         try:
             if cluster not in await self.clusters.names():

@@ -9,6 +9,11 @@ from skep.model.restic.restic import JobKey
 SECRET_LABEL = "skep.repository"
 """Marks the secrets that skep has created for the repository of this name. No others are removed."""
 
+NO_RESUME = (
+    "this site is a rehearsal, and cannot be resumed. To end it, erase its hosts. If the real site is lost, run "
+    "`skep install --restore` in its own folder"
+)
+
 
 @dataclass(frozen=True, slots=True)
 class Installed:
@@ -20,6 +25,7 @@ class Installed:
     revoked: the names whose certificates the installation's folder has revoked.
     wants_alerts: false if the folder says `alerts = false`, and so accepts a site without a receiver.
     encrypt: that setting of the folder, or None if it has not decided.
+    is_rehearsal: `skep install --rehearse` has set it up. It deploys only closed stacks, and is never resumed.
     """
 
     name: str
@@ -30,6 +36,7 @@ class Installed:
     revoked: frozenset[str] = frozenset()
     wants_alerts: bool = True
     encrypt: bool | None = None
+    is_rehearsal: bool = False
 
 
 def names_in(text: str) -> frozenset[str]:
@@ -132,6 +139,7 @@ class PauseView:
     """Whether the site is paused, and the work that a pause holds. `heartbeats` names receivers.
 
     `isRebuilding`: `skep install --restore` has not finished. `hasSource`: the site deploys from git.
+    `isRehearsal`: the pause cannot end.
     """
 
     is_paused: bool
@@ -140,3 +148,4 @@ class PauseView:
     repositories: tuple[str, ...]
     is_rebuilding: bool = False
     has_source: bool = False
+    is_rehearsal: bool = False

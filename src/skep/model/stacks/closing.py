@@ -30,6 +30,14 @@ def closed(contents: StackContents, stack: str, sandbox: Sandbox, outside: Colle
     )
 
 
+def new_overlay(contents: StackContents, stack: str) -> JsonObject:
+    """A further network of the stack, without a name. It has the options that the hosts' link needs, such as an MTU."""
+    overlays = (body for body in contents.networks if body.get("Driver") == "overlay")
+    options = {name: value for body in overlays for name, value in object_at(body, "Options").items()}
+    body: JsonObject = {"Driver": "overlay", "Labels": {NAMESPACE_LABEL: stack}}
+    return {**body, "Options": options} if options else body
+
+
 @dataclass(frozen=True, slots=True)
 class _Closing:
     contents: StackContents
@@ -47,12 +55,8 @@ class _Closing:
         return f"{self.stack}_outside"
 
     def networks(self) -> tuple[JsonObject, ...]:
-        """The networks, sorted by name. They keep the options that the hosts' link needs, such as an MTU."""
-        overlays = (body for body in self.contents.networks if body.get("Driver") == "overlay")
-        options = {name: value for body in overlays for name, value in object_at(body, "Options").items()}
-        common: dict[str, Json] = {"Driver": "overlay", "Labels": {NAMESPACE_LABEL: self.stack}}
-        if options:
-            common["Options"] = options
+        """The networks, sorted by name."""
+        common = new_overlay(self.contents, self.stack)
         inner: JsonObject = {"Name": self._inner_network, "Internal": True, **common}
         return ({"Name": self._outer_network, **common}, inner) if self.outside else (inner,)
 

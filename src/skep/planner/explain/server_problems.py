@@ -78,7 +78,7 @@ def lease_problem(controller: str, losses: LeaseLosses, now_s: float) -> Problem
 def pause_problem(controller: str, since_s: float) -> ProblemView:
     """The problem of a rebuilt site, until a user says that it is the real one.
 
-    It has no command, since skep cannot tell a rehearsal, where `skep resume` must never run.
+    It has no command, since only the user knows whether the old site is gone for good.
     """
     cause = "the site is paused after `skep install --restore`: it takes no backup, and runs no schedule or heartbeat"
     return replace(

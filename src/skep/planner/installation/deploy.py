@@ -6,6 +6,7 @@ from skep.model.installation.installation import HostState
 from skep.planner.installation.refusals import (
     about,
     foreign_servers,
+    rehearsal_refusals,
     release_order,
     skipped_lines,
     split_refusal,
@@ -26,7 +27,7 @@ def serial_refusal(survey: InstallationSurvey) -> list[str]:
 
 def deploy_refusals(survey: InstallationSurvey, *, checks_serial: bool = True) -> list[str]:
     """The lines of the first reason to change nothing, or none."""
-    if foreign := [*foreign_servers(survey)]:
+    if foreign := [*foreign_servers(survey), *rehearsal_refusals(survey)]:
         return foreign
     if checks_serial and (old := serial_refusal(survey)):
         return old

@@ -21,6 +21,8 @@ def refusals(survey: InstallationSurvey) -> list[str]:
     """The lines of all reasons, or none. The store is judged only once the Swarm is certain."""
     if not survey.listed:
         return ["no host answers:", *skipped_lines(survey), "If an address has changed, correct machines.yaml."]
+    if mixed := [*rehearsal_refusals(survey)]:
+        return mixed
     if survey.consent.restore and not survey.rebuilds and (survey.misplaced or not survey.is_own):
         return [running_site_refusal(survey)]
     unsupported = [f"{host.address}: {fault}" for host in survey.listed for fault in _host_faults(survey, host)]
@@ -167,7 +169,7 @@ def _copied_folder(survey: InstallationSurvey) -> Iterator[str]:
     elif dropped and not kept and not survey.consent.overwrite:
         yield (
             f"no listed host that answers is in the Swarm, so this would move the installation away from {dropped}. "
-            "For a rehearsal, add --restore. For a second site, make a folder with `skep init`. To drain and remove "
+            "For a rehearsal, add --rehearse. For a second site, make a folder with `skep init`. To drain and remove "
             f"{dropped}, add --overwrite"
         )
 
@@ -180,6 +182,31 @@ def running_site_refusal(survey: InstallationSurvey) -> str:
         "run `docker swarm leave --force` on these hosts. To change this site, omit --restore, and bring data back "
         "with `skep stack restore NAME --at TIME`"
     )
+
+
+def rehearsal_refusals(survey: InstallationSurvey) -> Iterator[str]:
+    """Keep a rehearsal and the real site apart. A rebuild would keep a rehearsal's outdated volumes."""
+    rehearsing = [host for host in survey.hosts if host.stamp and host.stamp.is_rehearsal]
+    if survey.consent.rehearse:
+        if used := named(host for host in survey.hosts if host.stamp and host not in rehearsing):
+            yield f"a real site has set up {used}. For a rehearsal, list only spare hosts with a fresh system"
+        if groups := ", ".join(survey.wanted.created_groups):
+            yield f"a rehearsal would act on the real site's machines of {groups}. List only spare hosts"
+    elif rehearsing and (any(host.swarm.id for host in rehearsing) or not survey.consent.overwrite):
+        yield (
+            f"a rehearsal has set up {named(rehearsing)}, and cannot become a real site. To continue it, run "
+            "`skep install --rehearse`. For any other use, give its hosts a fresh system. Or run `docker swarm leave "
+            "--force` on them, delete their outdated volumes, and add --overwrite"
+        )
+
+
+def living_site_refusals(survey: InstallationSurvey, earlier: Sequence[HostState]) -> Iterator[str]:
+    """Refuse a rebuild while the folder's Swarm has a quorum on its `earlier` hosts. Less than that is a disaster."""
+    if living := named(host for host in earlier if host.swarm.has_quorum and host.swarm.id == survey.wanted.swarm_id):
+        yield (
+            f"the site still runs on {living}, and a second one could send mail or charge customers again. To try the "
+            "rebuild without that risk, run `skep install --rehearse`. To rebuild it for real, add --new-swarm"
+        )
 
 
 def _open_rebuild(survey: InstallationSurvey) -> Iterator[str]:

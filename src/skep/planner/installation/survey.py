@@ -17,12 +17,16 @@ KEEPER_PYTHON = (3, 8)
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """The flags of `skep install` that each waive a refusal, or allow a change that cannot be undone."""
+    """The flags of `skep install` that each waive a refusal, or allow a change that cannot be undone.
+
+    `rehearse` is set only together with `restore`.
+    """
 
     adopt: bool = False
     overwrite: bool = False
     new_swarm: bool = False
     restore: bool = False
+    rehearse: bool = False
     new_defaults: bool = False
 
     @property

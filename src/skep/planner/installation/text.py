@@ -32,7 +32,7 @@ _TEXTS = {
     Act.RELEASE: "remove the managers' SSH keys",
 }
 
-_REBUILT = ("If that Swarm still runs, do this in a copy of the folder, and do not commit its installation.json.",)
+_REHEARSED = "Rehearse only in a copy of the folder, and commit nothing from it."
 _FOUNDED = (
     "Warning: services get only the volumes that these hosts have. To bring other data back, use --restore in place of "
     "--new-swarm. Otherwise no data is restored, and a repository that is not found is created empty.",
@@ -173,11 +173,14 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
         yield f"The running Swarm {min(survey.swarm_ids)} is adopted. No container restarts for that."
     if survey.founds and survey.wanted.swarm_id:
         yield f"Warning: the folder forgets the Swarm {survey.wanted.swarm_id}. Unlisted hosts stay as they are."
-        yield from _REBUILT if survey.rebuilds else _FOUNDED
+        if survey.consent.rehearse:
+            yield _REHEARSED
+        elif not survey.rebuilds:
+            yield from _FOUNDED
     if survey.consent.restore and not survey.rebuilds:
         yield (
             f"The site runs on {named(survey.listed)}, so nothing is restored or paused. For a rehearsal, list only "
-            "spare hosts in machines.yaml. To overwrite this site's data with a backup, use "
+            "spare hosts in machines.yaml, and use --rehearse. To overwrite this site's data with a backup, use "
             "`skep stack restore NAME --at TIME`."
         )
     if is_store_lost(survey):

@@ -896,6 +896,7 @@ export interface PauseView {
   repositories: Array<string>;
   isRebuilding: boolean;
   hasSource: boolean;
+  isRehearsal: boolean;
 }
 
 export interface PausedSchedule {
