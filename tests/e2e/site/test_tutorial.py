@@ -12,12 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.laptop import Laptop
-from tests.e2e.site.internet import S3_KEY, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
+from tests.e2e.site.internet import S3_KEY, S3_PORT, S3_URL, S3_USER, SECRET_PREFIX, Internet, internet
 from tests.e2e.site.pages import DOCS, Command, Edit, File, Step, section, steps
 from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.engines import debian
-from tests.engines.host import program_entries
+from tests.engines.host import NAME_SERVER, program_entries
 from tests.engines.host_systems import BARE_SYSTEMD
+from tests.engines.ssh_hosts import SshHost
 
 PAGE = (DOCS / "tutorial.md").read_text()
 PARTS = re.split(r"## 5\. |A minute or two later|## If a host |## Rehearse ", PAGE)
@@ -32,8 +33,7 @@ IN_TERMINAL = ("env", "TERM=dumb", "script", "--quiet", "--return", "--log-out=/
 QUESTIONS = (b"[y/N] ", b"[fingerprint])? ")
 DOMAIN, PASSWORD = "feeds.example.test", f"{SECRET_PREFIX}login"
 LOGIN = "Basic " + base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
-UPDATE_S = 300
-"""The longest time for which skep collects news for a receiver's next message."""
+SERVICE_LABEL = "com.docker.swarm.service.name"
 
 
 def test_the_tutorial_needs_only_skep_and_as_many_commands_as_it_says() -> None:
@@ -223,20 +223,55 @@ def replace_data_host(reader: Reader) -> None:
 
 
 def rehearse(reader: Reader) -> None:
-    """The spare host gets the data, and the real site stays as it is."""
+    """The spare host serves the data, and has no effect on the real site or the outside."""
     laptop = reader.laptop
     outside = reader.outside
-    reader.follow(REHEARSAL)
+    spare = laptop.hosts[-1]
+    bucket = outside.bucket_state()
+    start = REHEARSAL.index(next(step for step in REHEARSAL if isinstance(step, File))) + 1  # after machines.yaml
+    reader.follow(REHEARSAL[:start])
+    assert "the site still runs on" in laptop.install("--restore", exits=1)
+    assert spare.call("test -e /opt/skep/stamp.json").returncode == 1
+    reader.follow(REHEARSAL[start:])
     assert categories(outside) == {"All", "Bees"}
-    to_spare_host = ("--insecure", "--resolve", f"{DOMAIN}:443:{laptop.hosts[-1].address}")
+    to_spare_host = ("--insecure", "--resolve", f"{DOMAIN}:443:{spare.address}")
     restored = laptop.call("curl", *to_spare_host, "-H", f"Authorization: {LOGIN}", f"https://{DOMAIN}/v1/categories")
     assert {category["title"] for category in json.loads(restored.stdout)} == {"All", "Bees"}
-    eventually(outside.open_problems, {("skep", "SitePaused")}, within_s=UPDATE_S + WITHIN_S)
+    real, rehearsed = ways_out(laptop.hosts[:3]), ways_out([spare])
+
+    assert "cannot be resumed" in laptop.skep("resume", "--yes", exits=1)
+    assert "cannot become a real site" in laptop.skep("deploy", "--yes", exits=1)
+    assert "No changes" in laptop.install("--rehearse")
+    assert problems(laptop) == {("skep", "SitePaused")}
+    [receiver] = re.findall(r"^\[notify\.(\w+)]", (laptop.folder / "skep.toml").read_text(), re.MULTILINE)
+    laptop.skep("notify", "test", receiver, exits=1)
+    assert (real, rehearsed) == ([{True}] * 3, [{False}] * 3)
+    assert outside.bucket_state() == bucket
     reader.run("cd ../prod")
     assert "No changes" in laptop.install()
     assert "not paused" in laptop.skep("resume", "--dry-run")
-    told = [(one["rehearsal"], problem["reason"]) for one in outside.alerts.accepted() for problem in one["problems"]]
-    assert {reason for is_rehearsal, reason in told if is_rehearsal} == {"SitePaused"}
+    assert not any(message["rehearsal"] for message in outside.alerts.accepted())
+
+
+def ways_out(hosts: Sequence[SshHost]) -> list[set[bool]]:
+    """Whether Miniflux and its database reach the S3 server, and whether the proxy resolves an outside name."""
+    connect = f"bash -c ': </dev/tcp/{NAME_SERVER}/{S3_PORT}'"
+    resolver = "echo nameserver 127.0.0.11 >/tmp/resolv.conf && mount --bind /tmp/resolv.conf /etc/resolv.conf"
+    resolve = f"unshare --mount sh -c '{resolver} && getent ahostsv4 {DOMAIN}'"
+    probes = {"feeds_web": connect, "feeds_db": connect, "proxy_traefik": resolve}
+    return [in_networks(hosts, service, command) for service, command in probes.items()]
+
+
+def in_networks(hosts: Sequence[SshHost], service: str, command: str) -> set[bool]:
+    """Whether a host's command succeeds in the network of each of the service's containers, which may lack a shell."""
+    results = set()
+    for host in hosts:
+        for container in host.docker("ps", "--quiet", f"--filter=label={SERVICE_LABEL}={service}").split():
+            pid = host.docker("inspect", "--format={{.State.Pid}}", container).strip()
+            done = host.call(f"timeout 20 nsenter --net --target {pid} {command}")
+            print(f"{host.name}, {service}: exit code {done.returncode} {done.stdout}{done.stderr}", flush=True)
+            results.add(done.returncode == 0)
+    return results
 
 
 def problems(laptop: Laptop) -> set[tuple[str, str]]:
@@ -248,7 +283,7 @@ def problems(laptop: Laptop) -> set[tuple[str, str]]:
 
 def containers(laptop: Laptop, service: str) -> list[str]:
     """The IDs of the service's running containers, on the hosts of the real site."""
-    of_service = f"--filter=label=com.docker.swarm.service.name={service}"
+    of_service = f"--filter=label={SERVICE_LABEL}={service}"
     return [one for host in laptop.hosts[:3] for one in host.docker("ps", "--quiet", of_service).split()]
 
 
