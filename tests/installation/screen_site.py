@@ -195,7 +195,9 @@ class ScreenSite:
         def logins(*_: object, **__: object) -> LoginsTo:
             return LoginsTo(self.admin)
 
-        def apply(machines: Machines, _: object, skipped: Collection[str], staying: Collection[str]) -> None:
+        def apply(
+            machines: Machines, _: object, skipped: Collection[str], staying: Collection[str], *__: object
+        ) -> None:
             self.hosts.apply_machines([SshTarget(address) for address in HOSTS], skipped, staying)
 
         async def bake(_: Bake, engine: Path, images: Mapping[str, str]) -> None:
