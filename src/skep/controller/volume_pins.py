@@ -18,6 +18,7 @@ from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.state.events import EventLog
 from skep.controller.state.leader_store import LeaderStore
+from skep.controller.state.sandboxes import sandbox_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import policy_of
 from skep.controller.state.stack_workloads import scaled_count, wanted_workloads
@@ -528,12 +529,20 @@ class Pins:
         if not isinstance(found, Node):
             return found
         has_run = any(task.container_id for service in data.users(volume) for task in data.tasks_of(service))
-        if not (seen.has or has_run) and (policy := (await self.policies(user.cluster, specs)).get(volume)):
+        if not (seen.has or has_run) and (policy := await self._policy_to_search(user, volume, specs)):
             new = NewVolume(user.cluster, volume, policy.to, found, (await self._clusters.state(user.cluster)).id)
             search = known_search(new, self.transfers.document(user.cluster, volume))
             if search is None or search.blocks_service:
                 return new
         return pin_to(volume, found, labelled=True)
+
+    async def _policy_to_search(
+        self, user: VolumeUser, volume: str, specs: Sequence[WorkloadSpec]
+    ) -> BackupPolicy | None:
+        """The policy whose repository may have a new volume's data. A sandbox always starts empty, so it has none."""
+        if user.spec.stack and sandbox_of(await self._catalog.get(Key(Kind.STACK, user.spec.stack.stack))):
+            return None
+        return (await self.policies(user.cluster, specs)).get(volume)
 
     async def _spare_node(self, user: VolumeUser) -> str:
         """The node that the advice names for a restore of the workload's volumes. This reads the whole Swarm."""

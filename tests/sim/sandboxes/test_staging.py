@@ -6,7 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.controller.volume_backups.searches import FRESH_S
 from skep.model.sandboxes import SANDBOXES_NETWORK
+from tests.fakes.restic import Content, SimSnapshot
 from tests.installation.folders import contents, record_builds_in
 from tests.sim.installation.roads import losses_in
 from tests.sim.own_hosts import A
@@ -152,6 +154,15 @@ def test_a_restore_warns_of_a_way_out_and_needs_consent(site: SandboxSite, has_w
     site.skep("stack restore staging --stack shop --yes")
     site.await_transfer("staging")
     assert site.rows("staging_data") == site.rows("shop_data") == ["live"]
+
+
+def test_it_starts_empty_although_the_repository_has_its_earlier_data(site: SandboxSite) -> None:
+    tags = ("skep.replaced", "skep.volume=staging_data", "skep.origin=lost")
+    earlier = SimSnapshot("a" * 64, "managers", "/volumes/staging_data", tags, 1e9, Content(("old",), 9))
+    site.admin.restic.repository.snapshots.append(earlier)
+    site.sleep(FRESH_S)
+    site.deploy()
+    assert site.rows("staging_data") == []
 
 
 def test_a_fill_takes_the_newest_of_frequent_backups(site: SandboxSite) -> None:
