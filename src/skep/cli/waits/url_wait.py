@@ -100,7 +100,8 @@ def after_certificate_orders(client: Client, views: list[KeyView], say: Callable
 
 
 def _awaiting_certificates(views: Iterable[KeyView]) -> list[str]:
-    urls = (url for view in views if (url := view["url"]))
+    """The names that will answer once they have a certificate. Those of a service without a ready replica will not."""
+    urls = (url for view in views if view["ready"] and (url := view["url"]))
     domains = (domain for url in urls for domain in url.get("domains", ()))
     return [domain["name"] for domain in domains if domain.get("awaitsCertificate")]
 
