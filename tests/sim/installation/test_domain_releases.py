@@ -250,6 +250,17 @@ def test_a_certificate_is_awaited_only_until_it_is_a_problem(site: Site, capsys:
     assert capsys.readouterr().err == ""
 
 
+def test_a_resumed_site_is_probed_at_once(site: Site) -> None:
+    site.release("1")
+    site.laptop.run(site.sim.core.site_pause.pause("ann"))
+    site.sleep(100)
+    assert "while the site is paused" in site.last_lines()
+    site.laptop.run(site.sim.core.site_pause.resume("ann"))
+    site.sleep(3)
+    urls = [view["url"] for view in site.laptop.get("/v1/status")["workloads"] if view["url"]]
+    assert [url["state"] for url in urls] == ["answering"]
+
+
 def test_a_failure_through_dns_fails_no_release(site: Site) -> None:
     site.release("1")
     site.sim.url_probes.dns[DOMAIN] = None

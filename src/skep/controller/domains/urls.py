@@ -143,6 +143,7 @@ class Urls:
         self.on_loss: list[Callable[[str], None]] = []
         self.is_holding: Callable[[str], bool] = lambda _: False
         catalog.listeners.append(self._follow)
+        pause.listeners.append(self._wake_all)
 
     # --- Requests
 
@@ -239,6 +240,10 @@ class Urls:
     def _may_hold(self, service: _Service) -> bool:
         """Whether visitors pass a hold. A proxy drops that only when it also finds the successor, at its next poll."""
         return self.is_holding(service.spec.name) or self._clock.monotonic_s() - service.unheld_s < PROXY_LAG_S
+
+    def _wake_all(self, *_: object) -> None:
+        for name in self._services:
+            self._tasks.wake(name)
 
     def _follow(self, key: Key, document: SpecDocument | None) -> None:
         """Track a changed spec: add, update or drop its service, and wake the service's task."""
