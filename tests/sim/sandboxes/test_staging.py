@@ -199,7 +199,7 @@ def test_a_name_of_production_is_refused_also_with_a_path(site: SandboxSite) -> 
 
 def test_a_variable_with_the_domain_of_production_gets_a_warning(site: SandboxSite) -> None:
     site.write_staging(environment={"BASE_URL": "https://shop.example.org/a", "FROM": "a@shop.example.org"})
-    assert "give the sandbox its own BASE_URL." in site.deploy()
+    assert "give the sandbox its own BASE_URL, under `environment`" in site.deploy()
 
 
 def test_it_is_removed_after_its_folder(site: SandboxSite) -> None:

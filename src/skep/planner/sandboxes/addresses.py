@@ -59,6 +59,6 @@ def address_warnings(sandbox: StackSpec, original: StackSpec) -> Iterator[Remark
     variables = (pair for container in containers for pair in variables_of(container).items())
     if found := sorted({name for name, value in variables if pattern.search(value)}):
         yield Remark.warning(
-            f"give the sandbox its own {listing(found)}. Otherwise its links and redirects may lead to "
-            f"{original.name}, whose domain stands there"
+            f"give the sandbox its own {listing(found)}, under `environment` in its file. Otherwise its links and "
+            f"redirects may lead to {original.name}, whose domain stands there"
         )
