@@ -81,6 +81,11 @@ def test_a_stack_is_backed_up_drilled_and_restored(page: Page, site: Site) -> No
     confirm(plan_of(page, "Back up: shop_data", "Datashop_data"), "Back up stack shop")
     newer = finish().set_id
 
+    dialog = plan_of(page, "Restore: stack shop", f"Backup{newer[:8]}")
+    scopes = dialog.get_by_role("combobox", name="Data", exact=True).get_by_role("option")
+    expect(scopes).to_have_text(["All of the stack", "Only that of db"])
+    button(dialog, "Cancel").click()
+
     dialog = plan_of(page, "Restore: shop_data", f"Backup{newer[:8]}", "Outageshop_db")
     expect(dialog.get_by_role("combobox", name="Data", exact=True)).to_have_value("db")
     dialog.get_by_label("Backup (--at)").select_option(older)

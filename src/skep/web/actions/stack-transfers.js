@@ -34,11 +34,12 @@ export function openBackup(stack) {
  * A drill or a restore.
  * @param {"drill" | "restore"} kind
  * @param {string} stack
- * @param {string} [service] The ID of the service to which a restore is limited at first.
+ * @param {readonly string[]} [users] The IDs of the services to whose data a restore can be limited.
+ * @param {string} [service] The one to which it is limited at first.
  */
-export function openRestore(kind, stack, service = "") {
+export function openRestore(kind, stack, users = [], service = "") {
   const backup = backupChoice(stack);
-  const scope = scopeChoice(stack, service);
+  const scope = scopeChoice(stack, users, service);
   const cluster = store.servicesOf(stack)[0]?.cluster;
   const nodes = [...store.nodes.values()].filter((one) => one.cluster === cluster && one.nodeId);
   const node = nodeChoice(nodes, "Let skep choose");
@@ -97,9 +98,10 @@ function backupOption({ id, timeSeconds, repository, proof }, hasOnlyDumps) {
   return h("option", { key: id, value: id, "data-repository": repository }, facts.filter(Boolean).join(" · "));
 }
 
-/** @param {string} stack @param {string} chosen */
-function scopeChoice(stack, chosen) {
-  const options = store.servicesOf(stack).map((service) => {
+/** @param {string} stack @param {readonly string[]} users @param {string} chosen */
+function scopeChoice(stack, users, chosen) {
+  const services = store.servicesOf(stack).filter(({ id }) => users.includes(id));
+  const options = services.map((service) => {
     const name = nameInStack(service);
     return h("option", { value: name, selected: service.id === chosen }, `Only that of ${name}`);
   });

@@ -9,9 +9,14 @@ import { mayChange } from "./target.js";
 const dialogs = () => import("./volumes.js");
 const stackDialogs = () => import("./stack-transfers.js");
 
-/** @param {string} stack @param {StackTransfer | null | undefined} transfer The running one. */
-export function stackBackupButtons(stack, transfer) {
+/**
+ * @param {string} stack
+ * @param {readonly VolumeView[]} volumes Those of the stack.
+ * @param {StackTransfer | null | undefined} transfer The running one.
+ */
+export function stackBackupButtons(stack, volumes, transfer) {
   if (!mayChange()) return [];
+  const users = volumes.flatMap((volume) => volume.services);
   /** @type {(label: string, open: () => unknown) => HTMLElement} */
   const button = (label, open) =>
     dialogButton(`${label}…`, open, { key: label, "aria-label": `${label}: stack ${stack}` });
@@ -19,7 +24,7 @@ export function stackBackupButtons(stack, transfer) {
   return [
     button("Back up", async () => (await stackDialogs()).openBackup(stack)),
     button("Drill", async () => (await stackDialogs()).openRestore("drill", stack)),
-    button("Restore", async () => (await stackDialogs()).openRestore("restore", stack)),
+    button("Restore", async () => (await stackDialogs()).openRestore("restore", stack, users)),
   ];
 }
 
@@ -42,7 +47,7 @@ export function volumeButtons(volume, style = "") {
   const backUp = async () => (stack ? (await stackDialogs()).openBackup(stack) : (await dialogs()).openBackup(volume));
   const restore = async () =>
     stack
-      ? (await stackDialogs()).openRestore("restore", stack, volume.services[0])
+      ? (await stackDialogs()).openRestore("restore", stack, volume.services, volume.services[0])
       : (await dialogs()).openRestore(volume);
   return [
     ...(hasData ? [button("Back up", backUp)] : []),

@@ -19,7 +19,7 @@ export function stackBackups(stack, volumes = []) {
   if (!stack || !(member || volumes.some(({ state, policy }) => state !== "remote" && !policy))) return null;
   const summary = member?.stackBackups;
   const { setId, setSeconds = 0, transfer, backupError, drillError, proof } = summary ?? {};
-  const buttons = stackBackupButtons(stack, transfer);
+  const buttons = stackBackupButtons(stack, volumes, transfer);
   return section(
     `Backups of stack ${stack}`,
     null,
