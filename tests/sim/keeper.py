@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
-from skep.model.views.views import ApplyOptions, Caller
+from skep.model.views.views import ApplyOptions, Caller, ChangeView
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX
@@ -227,7 +227,7 @@ class Keeper:
 
     async def _remove(self, *documents: Document) -> None:
         files = [SourceFile("sim", texts(documents))]
-        await self._ask(lambda core: _delete(core, files))
+        await self._ask(lambda core: delete_with_consent(core, files))
         self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. deleted {files[0].text}")
 
     async def _ask(self, request: Callable[[ControlPlane], Awaitable[T]]) -> T:
@@ -281,6 +281,7 @@ def _names(documents: Sequence[Document]) -> tuple[str, ...]:
     return tuple(str(document.get("Name")) for document in documents)
 
 
-async def _delete(core: ControlPlane, files: Sequence[SourceFile]) -> None:
+async def delete_with_consent(core: ControlPlane, files: Sequence[SourceFile]) -> tuple[ChangeView, ...]:
+    """Delete objects that have no data, also if skep cannot see that yet."""
     names = tuple(document.key.name for document in await core.catalog.list())
-    await core.commands.delete_files(files, Caller("sim", accepted_losses=names), cascade=True)
+    return await core.commands.delete_files(files, Caller("sim", accepted_losses=names), cascade=True)

@@ -23,6 +23,7 @@ from tests.log_lines import capture_logs
 from tests.sim.arrival import in_short
 from tests.sim.controller import simulation
 from tests.sim.failover.servers_wishes import KINDS, Wish
+from tests.sim.keeper import delete_with_consent
 from tests.sim.processes import DriftingClock, run_processes, sent
 from tests.sim.servers import Fleet, Server
 
@@ -123,9 +124,7 @@ class Scenario:
         files = [SourceFile("sim", wish.text)]
         try:
             if wish.is_deletion:
-                changes = await self.fleet.ask(
-                    lambda core: core.commands.delete_files(files, Caller("sim"), cascade=True)
-                )
+                changes = await self.fleet.ask(lambda core: delete_with_consent(core, files))
             else:
                 changes = await self.fleet.ask(lambda core: core.commands.apply(files, Caller("sim")))
         except RefusedError as error:

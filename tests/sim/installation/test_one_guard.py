@@ -87,8 +87,8 @@ ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD, RiskKi
 OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
 """`tests/sim/data/test_fills.py` has these."""
 
-OF_REMOVALS = {RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED}
-"""No deploy has these. `tests/sim/sandboxes/test_rescues.py` has them."""
+OF_REMOVALS = {RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED, RiskKind.DATA_LEFT_ON_HOST}
+"""No deploy has these. `tests/sim/sandboxes/test_rescues.py` and `tests/sim/data/test_data_blocks.py` have them."""
 
 OF_SANDBOXES = {RiskKind.SANDBOX_OPENED}
 """`tests/sim/sandboxes/test_staging.py` has these."""
