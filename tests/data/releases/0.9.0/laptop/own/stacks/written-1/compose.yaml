@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "deploy": {"replicas": 0, "restart_policy": {"condition": "none"}}, "x-skep": {"schedule": "30 2 * * *", "timezone": "Europe/Berlin", "overlap": "allow", "timeout": "1h", "replicas_per_run": 2}}}, "volumes": {"data": null}}

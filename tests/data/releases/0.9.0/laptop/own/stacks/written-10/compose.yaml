@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": ["shop.example.org", "example.org"], "port": 80, "middlewares": ["auth@file"]}}}, "volumes": {"data": null}}

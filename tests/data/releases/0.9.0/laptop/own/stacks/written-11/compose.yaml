@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": [], "healthcheck": {"test": "check"}, "x-skep": {"domain": "shop.example.org", "port": 8080}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": "B\u00fccher.example.org.", "port": 80}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "mariadb:11.4", "volumes": ["data:/var/lib/mysql"], "environment": {"MARIADB_ROOT_PASSWORD": "a"}, "x-skep": {"database": "mariadb", "verify": "check"}}}, "volumes": {"data": null}, "x-skep": {"backup": "offsite"}}

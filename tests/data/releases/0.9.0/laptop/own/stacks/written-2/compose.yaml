@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "deploy": {"replicas": 0, "restart_policy": {"condition": "none"}, "labels": {"swarm.cronjob.enable": "true", "swarm.cronjob.schedule": "@hourly", "swarm.cronjob.replicas": "2"}}}}, "volumes": {"data": null}, "x-skep": {"schedule": "labels"}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"]}}, "volumes": {"data": {"x-skep": {"backup": {"while": "frozen"}}}}, "x-skep": {"backup": {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s", "keep": {"daily": 7}, "before_release": true, "drill": "@weekly"}}}

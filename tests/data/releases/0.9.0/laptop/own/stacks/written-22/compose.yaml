@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "deploy": {"mode": "replicated-job"}}}, "volumes": {"data": null}, "x-skep": {"backup": "offsite"}}

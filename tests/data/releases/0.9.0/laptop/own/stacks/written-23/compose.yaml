@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "deploy": {"mode": "replicated-job"}, "x-skep": {"rollback": "restore"}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"]}}, "volumes": {"data": null}, "x-skep": {"backup": {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s", "every": "1h30m", "keep": {"hourly": 0, "monthly": 12}}}}

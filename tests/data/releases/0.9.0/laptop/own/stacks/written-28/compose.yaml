@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": ["api.example.org", "Example.org/API/v1.0/"], "port": 80}}}, "volumes": {"data": null}}

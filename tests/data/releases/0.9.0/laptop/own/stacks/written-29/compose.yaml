@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "restart": "on-failure", "stop_grace_period": "5m", "x-skep": {"domain": "shop.example.org", "port": 8080}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"unsaved": "ignore"}}}, "volumes": {"data": null}, "x-skep": {"unsaved": "block"}}

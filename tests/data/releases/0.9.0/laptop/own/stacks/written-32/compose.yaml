@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": "shop.example.org", "port": 8080, "hold": false, "sticky": true, "scheme": "h2c"}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "mysql:8.4", "volumes": ["data:/var/lib/mysql"], "environment": {"MYSQL_ROOT_PASSWORD": "a"}, "x-skep": {"database": "mysql"}}}, "volumes": {"data": null}, "x-skep": {"backup": "offsite"}}

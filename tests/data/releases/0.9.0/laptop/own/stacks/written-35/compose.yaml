@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "mysql:8.4", "volumes": ["data:/var/lib/mysql"], "environment": {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_DATABASE": "blog", "MYSQL_USER": "ann", "MYSQL_PASSWORD": "a"}, "x-skep": {"database": "mysql"}}}, "volumes": {"data": null}, "x-skep": {"backup": "offsite"}}

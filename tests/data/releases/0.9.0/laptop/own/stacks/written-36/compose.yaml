@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"release": "migrate --all"}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": "shop.example.org", "port": 8080, "password": "protects-nothing-at-all"}}}, "volumes": {"data": null}}

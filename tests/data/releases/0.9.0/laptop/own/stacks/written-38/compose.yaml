@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"domain": "shop.example.org/hooks", "port": 80, "open_path": true}}}, "volumes": {"data": null}}

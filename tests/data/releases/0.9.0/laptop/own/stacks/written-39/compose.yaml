@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["/srv/cache:/cache"], "x-skep": {"unsaved": ["/cache"]}}}, "volumes": {"data": null}, "x-skep": {"backup": "offsite"}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"]}}, "volumes": {"data": {"x-skep": {"backup": {"to": "offsite"}}}}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "environment": {"ADMIN_PASSWORD": "changeme"}}}, "volumes": {"data": null}, "x-skep": {"keep_samples": ["ADMIN_PASSWORD"]}}

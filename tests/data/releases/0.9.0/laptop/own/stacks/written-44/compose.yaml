@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "rabbitmq:4", "volumes": ["data:/var/lib/rabbitmq"]}}, "volumes": {"data": null}}

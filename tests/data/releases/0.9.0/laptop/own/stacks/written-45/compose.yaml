@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "ports": [{"target": 5432, "published": 5432, "mode": "ingress"}]}}, "volumes": {"data": null}}

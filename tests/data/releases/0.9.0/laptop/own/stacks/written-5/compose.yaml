@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"]}}, "volumes": {"data": {"x-skep": {"backup": {"to": "offsite", "schedule": "@daily", "timezone": "Asia/Tokyo", "while": "running", "stop_deadline": "90s", "keep": {"last": 1, "hourly": 2, "daily": 3, "weekly": 4, "monthly": 5, "yearly": 6}}}}}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:3", "volumes": ["data:/data"], "x-skep": {"url": "https://shop.example.org/health", "connect_to": "192.0.2.1", "expect_status": 401}}}, "volumes": {"data": null}}

@@ -1,0 +1,1 @@
+{"services": {"app": {"image": "app:${TAG}", "volumes": ["data:/data"], "configs": ["ca"], "x-skep": {"url": "https://shop.example.org", "ca_file": "ca.pem"}}}, "volumes": {"data": null}, "configs": {"ca": {"file": "ca.pem"}}}
