@@ -18,7 +18,7 @@ from tests.installation.folders import make_folder, use_home
 from tests.proxy_files import PROXY_0_7, with_single_file
 
 RELEASES = Path(__file__).parents[1] / "data/releases"
-OLD = {file.parts[-6]: file.read_text() for file in sorted(RELEASES.glob(f"0.[5-9]*/laptop/own/{PROXY_FILE}"))}
+OLD = {file.parts[-6]: file.read_text() for file in sorted(RELEASES.glob(f"0.[5-8].0/laptop/own/{PROXY_FILE}"))}
 PROXY_0_8 = OLD["0.8.0"]
 
 
@@ -51,6 +51,11 @@ def check_is_current(secrets: Secrets) -> list[object]:
 
 def test_a_new_file_lacks_nothing(secrets: Secrets) -> None:
     assert "has all lines" in update(proxy_stack("ann@example.test")).out
+    check_is_current(secrets)
+
+
+def test_the_file_of_0_9_lacks_nothing(secrets: Secrets) -> None:
+    assert "has all lines" in update((RELEASES / "0.9.0/laptop/own" / PROXY_FILE).read_bytes()).out
     check_is_current(secrets)
 
 
