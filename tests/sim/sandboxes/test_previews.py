@@ -115,7 +115,7 @@ TAKEN: dict[Callable[[SandboxSite], None], str] = {
     plain_volume: "volume pr_data exists",
     pinned_volume: "volume pr_data exists",
     volume_of_staging: "volume pr_data exists",
-    declared_volume: "volume pr_data exists",
+    declared_volume: "live data of wiki_db",
     ordinary: "stack pr exists",
     staging: "stack pr exists",
     rescue: "pr is a rescue of stack shop",

@@ -180,12 +180,12 @@ async def test_a_removal_deletes_no_volume_without_its_label(app: Application) -
 
 
 @with_application
-async def test_a_removal_leaves_a_volume_that_another_stack_has_taken(app: Application) -> None:
+async def test_a_removal_leaves_a_volume_that_another_tool_has_mounted(app: Application) -> None:
     await backed_up(app)
     await rescued(app)
-    app.file["services"]["reader"] = {"image": "web:1", "volumes": ["old:/old:ro"]}
-    app.file["volumes"]["old"] = {"external": True, "name": "rescue_data"}
-    await app.deploy()
+    container = {"Image": "web:1", "Mounts": [{"Type": "volume", "Source": "rescue_data", "Target": "/data"}]}
+    reader = {"Name": "reader", "Mode": {"Replicated": {"Replicas": 0}}, "TaskTemplate": {"ContainerSpec": container}}
+    await app.manager.create_service(reader)
     await remove(app)
     assert await app.core.catalog.get(RESCUE) is None
     assert app.content("rescue_data").rows == app.sealed()[0][DATA].rows

@@ -218,3 +218,11 @@ def test_a_removal_is_no_way_around_the_consent(site: SandboxSite) -> None:
     site.remove("staging")
     site.write_staging(**OPEN)
     assert "would reach the outside" in site.refused("staging")
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_it_shares_no_volume_with_production(site: SandboxSite, is_first: bool) -> None:
+    file = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}}
+    site.write("wiki", json.dumps(file | {"volumes": {"data": {"name": "staging_data"}}}))
+    site.deploy("staging" if is_first else "wiki")
+    assert "would get the live data of wiki_db" in site.refused("wiki" if is_first else "staging")

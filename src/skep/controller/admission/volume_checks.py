@@ -5,7 +5,7 @@ is one backup of a whole stack.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
@@ -18,7 +18,7 @@ from skep.controller.state.workload_index import deleted_terms
 from skep.controller.volume_backups.restic_jobs import access_of
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
-from skep.model.docker.engine import ClusterKind, Node
+from skep.model.docker.engine import ClusterKind, Node, Service
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.remarks import Remark, as_notes, as_warnings
@@ -29,6 +29,7 @@ from skep.model.swarm.service_stop import is_stopped
 from skep.model.views.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.explain.object_problems import listing
+from skep.planner.sandboxes.sharing import VolumeUser, declared_user, sharing_refusals, volume_users
 from skep.planner.stack_backups.policy_checks import (
     changed_set_notes,
     displaced_notes,
@@ -136,6 +137,25 @@ class _Cluster:
         return {writer.name: replace(writer, sources=writer.sources - taken) for writer in stored} | live
 
 
+def _mounts_path(spec: WorkloadSpec) -> str:
+    return f"services.{spec.stack.service}.volumes" if spec.stack else "Mounts"
+
+
+def _constraints_path(spec: WorkloadSpec) -> str:
+    return f"services.{spec.stack.service}.deploy.placement.constraints" if spec.stack else "Constraints"
+
+
+def _is_part_of(spec: WorkloadSpec, key: Key) -> bool:
+    """Whether the workload is this object, or a service of it."""
+    return key == (Key(Kind.STACK, spec.stack.stack) if spec.stack else spec.key)
+
+
+def _unseen_sharing_faults(user: VolumeUser, known: Collection[str]) -> Iterator[Fault]:
+    """Refuse a sandbox's new volumes while the Swarm does not say which services mount them."""
+    if user.is_sandboxed and (new := sorted(user.volumes.difference(known))):
+        yield Fault(f"cannot see whether other services mount {listing(new)}: the Swarm does not respond. Try again")
+
+
 def _beside(cluster: _Cluster, read: Sequence[tuple[DataRequest, _Cluster]]) -> list[DataRequest]:
     """Return the requests that go to this cluster."""
     return [request for request, its in read if its is cluster]
@@ -171,16 +191,48 @@ class VolumeChecks:
             deleted = [document.key.name for document in alike if document.removed]  # the reconcile waits for these
             kept = {name: running[name] for name in request.kept if name in running}
             for spec in request.workloads:
-                prefix = f"services.{spec.stack.service}." if spec.stack else ""
                 faults = found.setdefault(request.key, [])
                 twins = () if spec.name in running else revived_writers(requested[spec.name], kept, ())
                 for text in (*second_writers(spec, requested, running, [*request.pruned, *deleted]), *twins):
-                    faults.append(Fault(text, f"{prefix}volumes" if prefix else "Mounts"))
+                    faults.append(Fault(text, _mounts_path(spec)))
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
-                    faults.append(Fault(text, f"{prefix}deploy.placement.constraints" if prefix else "Constraints"))
+                    faults.append(Fault(text, _constraints_path(spec)))
+            services = cluster.swarm.services if cluster.swarm else None
+            beside = _beside(cluster, read)
+            found[request.key] += await self.sharing_faults(request, cluster.name, services, beside, is_new=is_new)
             if is_new:
-                found[request.key] += self._policy_faults(request, cluster, _beside(cluster, read), new_repositories)
+                found[request.key] += self._policy_faults(request, cluster, beside, new_repositories)
         return found
+
+    async def sharing_faults(
+        self,
+        request: DataRequest,
+        cluster: str,
+        services: Iterable[Service] | None,
+        beside: Sequence[DataRequest] = (),
+        *,
+        is_new: bool,
+    ) -> list[Fault]:
+        """Refuse the volumes that would cross the border of a sandbox. `services` are None if they are unknown.
+
+        A volume that the object has already passes, so that no fix of production waits for a sandbox.
+        Only a sandbox's own input that `is_new` must give up such a volume.
+        """
+        if not any(spec.mounts for spec in request.workloads):
+            return []
+        stored = await self.pins.declared(cluster)
+        sent = [spec for other in beside for spec in other.workloads]
+        users = volume_users([*stored, *sent], services or ())
+        own = [declared_user(spec) for spec in stored if _is_part_of(spec, request.key)]
+        known = {volume for user in own for volume in user.volumes}
+        faults: list[Fault] = []
+        for spec in request.workloads:
+            user = declared_user(spec)
+            passed = () if is_new and user.is_sandboxed else known
+            faults += (Fault(text, _mounts_path(spec), lasting=True) for text in sharing_refusals(user, users, passed))
+            if services is None:
+                faults += _unseen_sharing_faults(user, known)
+        return faults
 
     def _policy_faults(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest], new_repositories: Collection[str]

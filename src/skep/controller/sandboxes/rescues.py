@@ -25,6 +25,7 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import taken_text
 from skep.planner.sandboxes.rescues import Rescue, chosen_services
+from skep.planner.sandboxes.sharing import VolumeUser, sharing_refusals, volume_users
 from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.planner.volume_backups.members import CoveredStack
@@ -118,9 +119,11 @@ class Rescues:
         if any(service.labels.get(NAMESPACE_LABEL) == name for service in observed.data.services):
             raise RefusedError(f"a stack {name} runs without skep. Choose another name")
         volumes = [*rescue.volumes.values()]
-        taken = [volume for volume in volumes if observed.data.users(volume)]
         pins = self.planner.cluster_volumes.pins
-        if volumes and (taken := taken or await taken_volumes(pins, cluster, observed.data.nodes, volumes)):
+        users = volume_users(await pins.declared(cluster), observed.data.services)
+        if shared := [*sharing_refusals(VolumeUser(name, name, True, frozenset(volumes)), users)]:
+            raise RefusedError("\n".join(shared))
+        if volumes and (taken := await taken_volumes(pins, cluster, observed.data.nodes, volumes)):
             raise RefusedError(taken_volume_text(taken[0], name))
 
     async def gate(self, document: SpecDocument, cluster: str) -> Gated:

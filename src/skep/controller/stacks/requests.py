@@ -334,6 +334,7 @@ class StackRequests:
                 require_generation(spec.key, await self.catalog.get(spec.key), if_generation)
             survey = await self._survey_sent(spec, cluster, request, options)
             faults = _request_faults(survey, options)
+            faults += await self.volumes.sharing_faults(data_request(survey), cluster, (), is_new=True)
             if not faults and _generation(survey) != _generation(admitted):
                 faults += (await self.risks.judge(survey, options)).blocks
             if faults:

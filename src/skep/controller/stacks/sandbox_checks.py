@@ -59,13 +59,13 @@ async def preview_faults(survey: StackSurvey, pins: Pins) -> list[Fault]:
 
 def taken_volume_text(volume: str, sandbox: str) -> str:
     """Say why a sandbox cannot have this volume."""
-    return f"volume {volume} exists or is in use. Choose another name than {sandbox}"
+    return f"volume {volume} exists. Choose another name than {sandbox}"
 
 
 async def taken_volumes(
     pins: Pins, cluster: str, nodes: Sequence[Node], volumes: Collection[str], *, owner: str = ""
 ) -> list[str]:
-    """Those of the volumes that exist, are pinned or are declared, unless they have the label of the sandbox `owner`.
+    """Those of the volumes that exist or are pinned, unless they have the label of the sandbox `owner`.
 
     A sandbox's removal deletes its volumes. Raises UnavailableError if a node does not list its own.
     """
@@ -74,9 +74,8 @@ async def taken_volumes(
     found = [volume for listing in listings if isinstance(listing, dict) for volume in listing.values()]
     own = {volume.name for volume in found if owner and volume.labels.get(SANDBOX_LABEL) == owner}
     foreign = {volume.name for volume in found if not owner or volume.labels.get(SANDBOX_LABEL) != owner}
-    declared = {volume for spec in await pins.declared(cluster) for volume in mounted(spec)}
     pinned = (await pins.stored(cluster)).keys() - own
-    if taken := sorted((foreign | declared | pinned).intersection(volumes)):
+    if taken := sorted((foreign | pinned).intersection(volumes)):
         return taken
     for node, error in zip(asked, listings, strict=True):
         if error and isinstance(error, str):

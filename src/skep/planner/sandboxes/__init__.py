@@ -2,7 +2,8 @@
 
 `rescues.py` copies some running services under a new name. `guards.py` keeps sandboxes and ordinary stacks from
 replacing each other, and has the risks of a removal and of a way out. `addresses.py` keeps their domains apart, and
-`fills.py` words the restore of an original's data. `rehearsals.py` closes all stacks of a rebuild on spare hosts.
+`sharing.py` their volumes. `fills.py` judges the restores into and out of a sandbox. `rehearsals.py` closes all stacks
+of a rebuild on spare hosts.
 
 `specs/compose/sandboxes.py` reads the sandboxes that have a file, and `model/stacks/closing.py` closes all kinds.
 `controller/sandboxes/` observes and acts.
