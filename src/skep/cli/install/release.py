@@ -117,7 +117,7 @@ class ApiRelease:
     def _announce_builds(self) -> None:
         """Give a head start to the backup of the stack that is deployed first. A failure only costs that time."""
         outdated = (stack for stack in self.chosen if any(map(self.options.is_outdated, stack.stack.builds)))
-        if not self.options.no_backup and (first := next(outdated, None)) and first.spec.contents.backup:
+        if not self.options.no_backup and (first := next(outdated, None)) and first.as_admitted.contents.backup:
             with suppress(CommandError):
                 self._client.post(f"{path_of('stack', first.spec.name)}/backup/ahead")
 

@@ -85,7 +85,7 @@ class StackChanges:
         specs = [stack.spec for stack in stacks]
         opened = self.repositories.access.known
         unopened = {name: repository.network for name, repository in self.repositories.items() if name not in opened}
-        if held_back(specs, unopened):
+        if unopened and held_back([await self.requests.completed(spec, specs) for spec in specs], unopened):
             raise RefusedError(
                 "skep cannot see whether a new volume has backups, because its repository has not opened. "
                 "Run `skep install`, and then `skep source sync`"

@@ -164,6 +164,10 @@ class StackRequests:
     async def survey(self, spec: StackSpec, request: Sequence[Spec]) -> StackSurvey:
         return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
 
+    async def completed(self, spec: StackSpec, request: Sequence[Spec]) -> StackSpec:
+        """The stack with the backups that its deploy would imply."""
+        return (await self.usual.completed(await self.survey(spec, request), is_rebuild=False)).spec
+
     async def _survey_sent(
         self, spec: StackSpec, cluster: str, request: Sequence[Spec], options: ApplyOptions
     ) -> StackSurvey:
@@ -317,7 +321,7 @@ class StackRequests:
 
     async def deploy(
         self,
-        spec: StackSpec,
+        sent: StackSpec,
         admitted: StackSurvey,
         request: Sequence[Spec],
         options: ApplyOptions,
@@ -328,11 +332,12 @@ class StackRequests:
 
         Admission is repeated under the lock, because another deploy may have come since the stack was `admitted`.
         """
-        cluster = await self.surveyor.locate(spec, request)
+        cluster = await self.surveyor.locate(sent, request)
         async with self.objects.lock(cluster):
             if if_generation is not None:
-                require_generation(spec.key, await self.catalog.get(spec.key), if_generation)
-            survey = await self._survey_sent(spec, cluster, request, options)
+                require_generation(sent.key, await self.catalog.get(sent.key), if_generation)
+            survey = await self._survey_sent(sent, cluster, request, options)
+            spec = survey.spec  # only this has the implied policy
             faults = _request_faults(survey, options)
             faults += await self.volumes.sharing_faults(data_request(survey), cluster, (), is_new=True)
             if not faults and _generation(survey) != _generation(admitted):
@@ -341,11 +346,8 @@ class StackRequests:
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
-            if (
-                plan.stack
-                and plan.stack.backs_up
-                and (refusal := self.pause.refusal(way_past(survey.site, survey.spec.name)))
-            ):
+            backs_up = plan.stack is not None and plan.stack.backs_up
+            if backs_up and (refusal := self.pause.refusal(way_past(survey.site, spec.name))):
                 raise RefusedError(f"{spec.key} must be backed up before this release, but {refusal}")
             outside = outside_revision(survey, await self.taken_over(spec.name))
             found = [
@@ -355,19 +357,19 @@ class StackRequests:
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             deploy = replace(deploy, changes_services=changes_services(plan.stack.services if plan.stack else ()))
             deploy = deploy.leaving(survey.abandoned_jobs)
-            if plan.stack and plan.stack.backs_up and await self._agreed_stops(survey, options):
+            if backs_up and await self._agreed_stops(survey, options):
                 deploy = replace(deploy, backup_stop="allowed")
             mark = options.marks.get(spec.name)
             delivery = None
             if mark:
                 deploy = replace(deploy, undoes_if_safe=True)
-                delivery = Delivery(mark, await compute_off_loop([spec], lambda: contents_hash(to_json(survey.spec))))
+                delivery = Delivery(mark, await compute_off_loop([spec], lambda: contents_hash(to_json(spec))))
             inventory = None if survey.unreachable else await remove_replaced(survey)
-            async with self.objects.staged(survey.spec, cluster, inventory):
+            async with self.objects.staged(spec, cluster, inventory):
                 if plan.change == "unchanged":
                     generation = (await self.catalog.require(spec.key)).generation
                 else:
-                    generation = (await store(survey.spec, deploy, outside, delivery)).generation
+                    generation = (await store(spec, deploy, outside, delivery)).generation
             if delivery and plan.change == "unchanged":
                 await self.catalog.change_delivery(spec.key, lambda _: delivery)
         return ChangeView(plan.key, plan.change, generation, plan.changed, plan.fields, stack=plan.stack)
