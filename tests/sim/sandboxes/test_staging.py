@@ -226,3 +226,14 @@ def test_it_shares_no_volume_with_production(site: SandboxSite, is_first: bool) 
     site.write("wiki", json.dumps(file | {"volumes": {"data": {"name": "staging_data"}}}))
     site.deploy("staging" if is_first else "wiki")
     assert "would get the live data of wiki_db" in site.refused("wiki" if is_first else "staging")
+
+
+def test_its_data_replaces_no_production_also_after_its_removal(site: SandboxSite) -> None:
+    site.deploy()
+    site.add_row("staging_data", "tried")
+    site.skep("stack backup staging")
+    site.await_transfer("staging")
+    assert "skep stack restore staging --stack shop" in site.skep("stack restore shop --stack staging --yes", code=1)
+    site.remove("staging")
+    assert "the sandbox staging would replace" in site.skep("stack restore shop --stack staging --yes", code=1)
+    assert site.rows("shop_data") == ["live"]

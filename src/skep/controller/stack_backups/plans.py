@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from skep.controller.stack_backups.dump_spaces import DumpSpaces
 from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.state.revisions import must_not_run
-from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.sandboxes import has_test_data, sandbox_of
 from skep.controller.state.stack_history import current_deploy, unfinished_jobs
 from skep.controller.state.stack_transfers import StackTransferRecords
 from skep.controller.state.stack_workloads import workload_key
@@ -45,7 +45,7 @@ from skep.model.stack_backups.stack_transfers import (
 from skep.model.stack_backups.undone_jobs import RestoredBackup
 from skep.model.volume_backups.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sandboxes.fills import fill_losses, fill_remarks, without_builds
+from skep.planner.sandboxes.fills import fill_losses, fill_remarks, swapped_names_refusal, without_builds
 from skep.planner.stack_backups import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
 from skep.planner.stack_backups.frequent import why_without_files
 from skep.planner.stack_backups.observation import StackObservation
@@ -220,6 +220,7 @@ class StackTransferPlanner:
                 backup, warnings, notes = self._choose_set(request, stored.transfer, owner, listing, last_good)
             warnings += plans.other_repository_warnings(stored, backup, record)
         if request.source_stack:
+            await self._require_no_test_data(request.stack, backup)
             backup, left_out = other_stacks.translated(backup, observed.stack)
             warnings += () if request.selected else left_out
         if request.selected:
@@ -277,6 +278,15 @@ class StackTransferPlanner:
         notes = await self.undone_jobs.notes(stack.name, restored, times_s)
         return replace(stored, restored=restored), replace(plan, remarks=(*plan.remarks, *as_notes(notes)))
 
+    async def _require_no_test_data(self, stack: str, backup: BackupSet) -> None:
+        """Raise RefusedError if a stack that is no sandbox would get the data of staging or of a preview.
+
+        The backups of a removed sandbox say so themselves, unless skep 0.9.0 has taken them.
+        """
+        is_test_data = backup.is_test_data or await has_test_data(self.cluster_volumes.catalog, backup.stack)
+        if is_test_data and not sandbox_of(await self.document(stack)):
+            raise RefusedError(swapped_names_refusal(stack, backup.stack))
+
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
         specs = await self.cluster_volumes.specs(observed.stack.cluster)
@@ -302,6 +312,7 @@ class StackTransferPlanner:
         stored = plans.with_parts_and_steps(stored, stack, volumes_plan.items, overlaps=overlaps)
         stored = replace(stored, basis=observed.fingerprint, volume_bytes=(), room_bytes=())
         stored = replace(stored, mount_points=tuple(other_stacks.mount_points(stack).items()))
+        stored = replace(stored, is_test_data=await has_test_data(self.cluster_volumes.catalog, stack.name))
         stored, shortages, notes = await self._check_dump_space(stored, observed, is_dry_run=is_dry_run)
         losses = [f"{MAY_FILL_DISK}: {shortage}" for shortage in shortages]
         return stored, plans.plan_view(

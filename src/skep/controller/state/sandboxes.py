@@ -4,8 +4,8 @@ from collections.abc import Iterator
 
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import since_deletion, stack_of
-from skep.model.sandboxes import Sandbox, SandboxView
-from skep.model.spec import Kind
+from skep.model.sandboxes import Sandbox, SandboxKind, SandboxView
+from skep.model.spec import Key, Kind
 from skep.planner.sandboxes.guards import named_volumes
 from skep.store.documents import SpecDocument
 
@@ -34,6 +34,17 @@ def owns_volumes(document: SpecDocument) -> bool:
     """Whether the object is a sandbox whose removal deletes its volumes."""
     sandbox = sandbox_of(document)
     return sandbox is not None and sandbox.kind(document.key.name).owns_volumes
+
+
+async def has_test_data(catalog: SpecCatalog, stack: str) -> bool:
+    """Whether the stack is staging, a preview, or a rescue of one. Any other rescue has production's data."""
+    seen = set()
+    while stack not in seen and (sandbox := sandbox_of(await catalog.get(Key(Kind.STACK, stack)))):
+        if sandbox.kind(stack) is not SandboxKind.RESCUE:
+            return True
+        seen.add(stack)
+        stack = sandbox.of
+    return False
 
 
 async def sandboxed(catalog: SpecCatalog) -> set[Subject]:

@@ -79,6 +79,7 @@ class BackupSet:
 
     revision: of the stack, when it was backed up.
     images: by a service's full name, the image that it ran, as `name:tag@digest` if it had a digest.
+    is_test_data: staging or a preview has made its data.
 
     A listing adds the other fields. `cluster` and `origin` are as in a `Snapshot`.
     seals: the IDs of its seals. A repeated job leaves a second one.
@@ -106,6 +107,7 @@ class BackupSet:
     dumps_only: bool = False
     selected: tuple[str, ...] = ()
     older: tuple[BackupRef, ...] = ()
+    is_test_data: bool = False
 
     @property
     def name(self) -> SetName:

@@ -416,6 +416,7 @@ class StoredStackTransfer:
     why_dumps_only: why a backup does without its files.
     restored: the backup that a restore reads, as far as it concerns the stack's jobs.
     older_advice: how to choose older data, for the error of a restore that cannot use its dump.
+    is_test_data: as in the `BackupSet` that a backup writes.
     """
 
     transfer: StackTransfer
@@ -434,6 +435,7 @@ class StoredStackTransfer:
     restored: RestoredBackup | None = None
     room_bytes: tuple[tuple[str, int], ...] = ()
     older_advice: str = ""
+    is_test_data: bool = False
 
     @property
     def is_unfinished(self) -> bool:

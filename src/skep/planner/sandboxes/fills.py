@@ -1,8 +1,9 @@
-"""Words the plan of a restore that fills a sandbox with another stack's data."""
+"""Judges a restore that fills a sandbox with another stack's data, or that takes a sandbox's."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.builds.builds import is_build
 from skep.model.databases.databases import Database
 from skep.model.remarks import Remark
@@ -16,6 +17,14 @@ from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volumes.database_logins import ACCOUNTS
 
 _USERS_PASSWORDS = ("MARIADB_PASSWORD", "MYSQL_PASSWORD")
+
+
+def swapped_names_refusal(stack: str, source: str) -> str:
+    """Say why a stack that is no sandbox does not get the data of staging or of a preview."""
+    return (
+        f"the restore is blocked, because the data of the sandbox {source} would replace that of {stack}, which is no "
+        f"sandbox. To fill the sandbox instead, run `{suggest.restore_stack(source, source_stack=stack)}`"
+    )
 
 
 def without_builds(backup: BackupSet) -> BackupSet:

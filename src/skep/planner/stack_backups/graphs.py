@@ -296,6 +296,5 @@ def _manifest(stored: StoredStackTransfer) -> BackupSet:
         reason = SetReason.SCHEDULE
     else:
         reason = SetReason.MANUAL
-    return BackupSet(
-        transfer.set_id, transfer.stack, transfer.set_s, parts, reason, stored.revision, dict(stored.images)
-    )
+    backup = BackupSet(transfer.set_id, transfer.stack, transfer.set_s, parts, reason, stored.revision)
+    return replace(backup, images=dict(stored.images), is_test_data=stored.is_test_data)

@@ -49,6 +49,7 @@ _FORMAT_TAG = "skep.format="
 _TIME_TAG = "skep.time="
 _REASON_TAG = "skep.reason="
 _REVISION_TAG = "skep.revision="
+_TEST_DATA_TAG = "skep.test-data"
 _HOLDS_TAG = "skep.holds="
 _IMAGE_TAG = "skep.image="
 _ARCHITECTURE_TAG = "skep.architecture="
@@ -133,6 +134,7 @@ def _occasion_tags(backup: BackupSet) -> list[str]:
         _TIME_TAG + datetime.fromtimestamp(backup.time_s, UTC).isoformat(),
         _REASON_TAG + backup.reason,
         _REVISION_TAG + str(backup.revision),
+        *([_TEST_DATA_TAG] if backup.is_test_data else []),
     ]
 
 
@@ -324,6 +326,7 @@ def _with_manifest(bare: BackupSet, entry: JsonObject, **known: str) -> BackupSe
         reason=next((reason for reason in SetReason if reason == _value(entry, _REASON_TAG)), SetReason.MANUAL),
         revision=int(_value(entry, _REVISION_TAG)),
         images={fields["service"]: fields.get("image", "") for fields in _queries(entry, _IMAGE_TAG)},
+        is_test_data=_TEST_DATA_TAG in list_at(entry, "tags"),
     )
 
 
