@@ -21,14 +21,14 @@ from skep.model.runs.runs import RunState, Verdict
 from skep.model.volume_backups.freezes import FreezeAction, FreezeOrder, FreezeReport, FreezeState
 from skep.model.volume_backups.transfers import (
     Parent,
-    StackVolumesRequest,
     StoredTransfer,
     TransferItem,
     TransferKind,
     TransferRecord,
     TransferState,
+    VolumesRequest,
 )
-from skep.planner.volume_backups import freezes, orders, restic_output, stack_volumes, steps, transitions
+from skep.planner.volume_backups import freezes, orders, plans, restic_output, steps, transitions
 from skep.planner.volume_backups.observation import TransferObservation
 from skep.planner.volume_backups.parents import parents_after
 from skep.planner.volume_backups.restic_requests import JobInputs, container_body
@@ -160,9 +160,9 @@ class FrozenVolume:
     def _new_transfer(self, repository: str) -> StoredTransfer:
         self.host.run(f"mkdir -p /srv/{repository}")
         items = (TransferItem(self.name, NODE, NODE, is_frozen=True),)
-        request = StackVolumesRequest(TransferKind.BACKUP, "shop", "main", repository, items, set_id=uuid4().hex)
+        request = VolumesRequest(TransferKind.BACKUP, "shop", "main", repository, items, set_id=uuid4().hex)
         records = {self.name: TransferRecord("main", self.name, parents=self.parents)}
-        return stack_volumes.new_transfer(request, records, time.time())
+        return plans.new_transfer(request, records, time.time())
 
     async def _advance(self, stored: StoredTransfer, full_reads: list[str]) -> StoredTransfer:
         jobs = {}

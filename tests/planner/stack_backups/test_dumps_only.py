@@ -17,13 +17,13 @@ from skep.model.stack_backups.stack_transfers import (
     StoredStackTransfers,
 )
 from skep.model.volume_backups.transfers import (
-    StackVolumesRequest,
     StoredJob,
     StoredTransfer,
     Transfer,
     TransferItem,
     TransferKind,
     TransferStep,
+    VolumesRequest,
 )
 from skep.planner.stack_backups.due_times import schedules_of
 from skep.planner.stack_backups.dumps_only import why_given_up
@@ -95,9 +95,7 @@ def test_a_nightly_backup_that_gave_way_is_overdue_that_morning() -> None:
 @pytest.mark.parametrize(("stopped", "spent_s"), [((), 0), (("shop_web",), DAY)])
 def test_only_a_real_stop_uses_up_that_of_the_day(stopped: tuple[str, ...], spent_s: float) -> None:
     backup = replace(transfer("a", state="running"), due_s=DAY, freeze_fault="no room", services=stopped)
-    stored = StoredStackTransfer(
-        backup, volumes=StackVolumesRequest(TransferKind.BACKUP, "shop", "prod", "offsite", ())
-    )
+    stored = StoredStackTransfer(backup, volumes=VolumesRequest(TransferKind.BACKUP, "shop", "prod", "offsite", ()))
     assert with_change(StoredStackTransfers("shop", (stored,)), stored).unfrozen_due_s == spent_s
 
 

@@ -15,12 +15,12 @@ from skep.model.stack_backups.stack_transfers import (
     StoredStep,
 )
 from skep.model.volume_backups.transfers import (
-    StackVolumesRequest,
     StoredTransfer,
     Transfer,
     TransferItem,
     TransferKind,
     TransferState,
+    VolumesRequest,
 )
 from skep.planner.stack_backups.plans import SHORT_LOAD_BYTES, image_changes, may_prepare_beside_loads
 from skep.planner.stack_backups.records import KEPT, with_change, with_transfer
@@ -125,7 +125,7 @@ def test_a_restore_prepares_only_beside_short_fetches_and_loads(
 ) -> None:
     parts = (StackPartView("data", "node", "db", 1), StackPartView("new", "node", "other", in_place_bytes))
     items = (TransferItem("data", is_dump=True, scratch=scratch), TransferItem("new", is_dump=True, is_new=True))
-    volumes = StackVolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", items)
+    volumes = VolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", items)
     assert may_prepare_beside_loads(replace(at(RESTORE, parts=parts), volumes=volumes), {}) == prepares
 
 

@@ -8,13 +8,13 @@ from skep.model.restic.restic import Cause, JobFailure, JobState, Snapshot, Snap
 from skep.model.volume_backups.freezes import FreezeReport, FreezeState
 from skep.model.volume_backups.transfers import (
     Parent,
-    StackVolumesRequest,
     StoredTransfers,
     TransferItem,
     TransferKind,
     TransferRecord,
+    VolumesRequest,
 )
-from skep.planner.volume_backups import freezes, orders, stack_volumes, steps, transitions
+from skep.planner.volume_backups import freezes, orders, plans, steps, transitions
 from skep.planner.volume_backups.observation import TransferObservation
 from skep.planner.volume_backups.parents import DAY_S
 from skep.planner.volume_backups.records import with_progress
@@ -23,7 +23,7 @@ from skep.planner.volume_backups.restic_requests import JobInputs, container_bod
 NOW_S = 100 * DAY_S
 PARENT = Parent("offsite", "node", "last", "owner", NOW_S - DAY_S)
 ITEM = TransferItem("data", "node", "node", is_frozen=True)
-REQUEST = StackVolumesRequest(TransferKind.BACKUP, "shop", "main", "offsite", (ITEM,), set_id="set")
+REQUEST = VolumesRequest(TransferKind.BACKUP, "shop", "main", "offsite", (ITEM,), set_id="set")
 VOUCHED = FreezeReport(FreezeState.DONE, changed_bytes={"data": 5})
 TOO_LONG = {"freeze 1": FreezeReport(FreezeState.FAILED)}
 CHANGES = "--ignore-ctime --parent=last"
@@ -34,7 +34,7 @@ def back_up(parent=PARENT, faults=None, **fields):
     """Returns the options of each job, and the parents afterwards. `faults` go by action and attempt, or by job."""
     faults = faults or {}
     records = {"data": TransferRecord("main", "data", parents=(parent,))}
-    stored = stack_volumes.new_transfer(replace(REQUEST, **fields), records, NOW_S)
+    stored = plans.new_transfer(replace(REQUEST, **fields), records, NOW_S)
     document = StoredTransfers("main", "data", parents=(parent,))
     facts = transitions.TransferFacts(NOW_S, observed=TransferObservation(nodes={"node": ""}))
     options = []

@@ -1,5 +1,6 @@
 """The routes, snapshots, refusals and plans of transfers. Unless a row says otherwise, db has volume data on node a."""
 
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -20,12 +21,14 @@ from skep.model.volume_backups.transfers import (
     TransferRequest,
     TransferState,
     TransferStep,
+    VolumesRequest,
 )
 from skep.model.volumes.volumes import Pin, without_pins
-from skep.planner.volume_backups import plans
+from skep.planner.volume_backups import plan_views, plans, routes, snapshots
 from skep.planner.volume_backups.observation import TransferObservation, VolumeUser
-from skep.planner.volume_backups.plans import EngineVolumes, TransferRoute
+from skep.planner.volume_backups.routes import EngineVolumes
 from skep.planner.volumes.changes import VolumeSurvey, survey_of
+from skep.planner.volumes.pins import VolumePresence
 from skep.planner.volumes.sites import SwarmData, sites
 from tests.planner.volume_backups.swarms import node, service
 
@@ -48,13 +51,19 @@ def result(function: Callable[..., Any], *arguments: Any) -> Any:
         return f"refused: {error}"
 
 
+def single(asked: TransferRequest, policy: BackupPolicy | None = None) -> VolumesRequest:
+    return plans.volume_request(asked, "prod", "offsite", policy, RECORD)
+
+
 def planned(
     asked: TransferRequest, *cargo: TransferItem, policy: BackupPolicy | None = None, **record: Any
 ) -> StoredTransfer:
-    route = TransferRoute(cargo or (DATA,), *["" if asked.kind == "backup" else asked.node or "a"] * 2)
-    route = replace(route, items=tuple(plans.with_while(asked, route, policy)))
-    records = {item.volume: replace(RECORD, **record) for item in route.items}
-    return plans.new_transfer(plans.bare_transfer(asked, "prod", "offsite", 0), asked, route, policy, records)
+    request = single(asked, policy)
+    target = "" if asked.kind == "backup" else asked.node or "a"
+    is_running = request.items[0].is_running
+    items = [replace(item, target_id=target, target=target, is_running=is_running) for item in cargo or (DATA,)]
+    records = {item.volume: replace(RECORD, **record) for item in items}
+    return plans.new_transfer(request.with_items(items), records, 0)
 
 
 def declared(*volumes: str, constraints: tuple[str, ...] = (), **mount: Any) -> WorkloadSpec:
@@ -99,17 +108,22 @@ def test_a_repository_is_never_guessed(asked, policy, known, expected) -> None:
     ],
 )
 def test_a_restore_also_looks_where_the_last_backup_went(named, volume, known, expected) -> None:
-    record = TransferRecord("prod", volume, last_good=plans.bare_transfer(BACKUP, "prod", "nas", 0))
-    assert plans.repositories_with(replace(RESTORE, repository=named), POLICY, record, known) == expected
+    record = TransferRecord("prod", volume, last_good=replace(planned(BACKUP).transfer, repository="nas"))
+    assert snapshots.repositories_with(replace(RESTORE, repository=named), POLICY, record, known) == expected
 
 
 # --- Routes
 
 
+def routed(asked: TransferRequest, survey: VolumeSurvey) -> tuple[TransferItem, ...]:
+    presence = defaultdict(VolumePresence)
+    return routes.on_swarm(single(asked), survey, survey.data.node(asked.node), presence)
+
+
 def route(asked: TransferRequest, survey: VolumeSurvey) -> str:
-    found = plans.route_on_swarm(asked, survey, survey.data.node(asked.node))
-    way = ", ".join(f"{cargo.volume}@{cargo.home}" for cargo in found.items) + (found.target and f" -> {found.target}")
-    return "; ".join(found.refusals) or way
+    items = routed(asked, survey)
+    [target] = {item.target for item in items}
+    return ", ".join(f"{item.volume}@{item.home}" for item in items) + (target and f" -> {target}")
 
 
 USUAL, PAIR = swarm(A, B, DB), swarm(node("a", "data", "log"), B, service("db", "data", "log"))
@@ -133,9 +147,9 @@ ROUTES = {
         swarm(B, node("c", "log"), service("db", "data", "log")),
         "data@ -> c",
     ),
-    "a lost volume prefers an empty worker": (
+    "a lost volume prefers a node without volumes": (
         RESTORE,
-        swarm(node("a", "log"), node("b", role="manager"), node("c", state="down"), node("d"), DB),
+        swarm(node("a", "log"), node("c", state="down"), node("d"), DB),
         "data@ -> d",
     ),
 }
@@ -160,7 +174,7 @@ def test_a_route_has_the_volumes_that_must_stay_together(asked, survey, expected
             "volume data is on node a, which is drained, and takes no job",
         ),
         (BACKUP, STRAYED, "volume data has its earlier data on node a, and a newer copy on node b"),
-        (MOVE, USUAL, "refused: a move needs a node"),
+        (MOVE, USUAL, "a move needs a node"),
         (replace(MOVE, node="a"), USUAL, "volume data is on node a already"),
         (MOVE_TO_B, A_DOWN, "volume data is on node a, which is down"),
         (MOVE_TO_B, swarm(A, replace(B, availability="pause"), DB), "node b is paused"),
@@ -172,23 +186,23 @@ def test_a_route_has_the_volumes_that_must_stay_together(asked, survey, expected
             swarm(A, B, node("c", "log"), service("db", "data", "log")),
             "the volumes data, log share their services, but are on different nodes",
         ),
-        (RESTORE, swarm(B, declared("data", disposable=True)), "refused: skep cannot restore into volume data"),
-        (RESTORE, A_DOWN, "refused: volume data is on node a, which is down. Add --node"),
-        (RESTORE, STRAYED, "refused: volume data has its earlier data on node a, and a newer copy on node b"),
-        (RESTORE, swarm(B, ONLY_ON_A), "refused: no node can run db"),
-        (RESTORE, swarm(B, node("c")), "refused: no service mounts volume data yet"),
+        (RESTORE, swarm(B, declared("data", disposable=True)), "skep cannot restore into volume data"),
+        (RESTORE, A_DOWN, "volume data is on node a, which is down. Add --node"),
+        (RESTORE, STRAYED, "volume data has its earlier data on node a, and a newer copy on node b"),
+        (RESTORE, swarm(B, ONLY_ON_A), "no node fits volume data: no active node satisfies node.hostname==a"),
+        (RESTORE, swarm(B, node("c")), "no service mounts volume data yet"),
         (RESTORE_ON_B, swarm(B, SPREAD), "several nodes each have their own volume data"),
-        (replace(RESTORE, as_name="log"), PAIR, "refused: db mounts volume log. Choose another name for --as"),
+        (replace(RESTORE, as_name="log"), PAIR, "db mounts volume log. Choose another name for --as"),
     ],
 )
 def test_a_route_needs_one_source_and_a_fitting_target(asked, survey, start) -> None:
-    assert result(route, asked, survey).startswith(start)
+    assert result(route, asked, survey).removeprefix("refused: ").startswith(start)
 
 
 def test_a_restored_volume_gets_its_declared_and_live_labels() -> None:
     mount = {"Type": "volume", "Source": "data", "VolumeOptions": {"Labels": {"stack": "shop"}}}
     live = replace(DB, spec={"TaskTemplate": {"ContainerSpec": {"Mounts": [mount]}}})
-    [cargo] = plans.route_on_swarm(RESTORE, swarm(A, live, declared("data", labels=(("team", "blue"),))), None).items
+    [cargo] = routed(RESTORE, swarm(A, live, declared("data", labels=(("team", "blue"),))))
     assert cargo.labels == (("stack", "shop"), ("team", "blue"))
 
 
@@ -203,7 +217,7 @@ def test_a_restored_volume_gets_its_declared_and_live_labels() -> None:
     ],
 )
 def test_a_later_deploy_can_rule_out_the_target(spec, why) -> None:
-    assert plans.late_placement_fault(planned(MOVE_TO_B).transfer, PAIR.data, [spec]) == why
+    assert routes.late_placement_fault(planned(MOVE_TO_B).transfer, PAIR.data, [spec]) == why
 
 
 @pytest.mark.parametrize(
@@ -217,7 +231,7 @@ def test_a_later_deploy_can_rule_out_the_target(spec, why) -> None:
     ],
 )
 def test_only_a_coming_pin_changes_the_node(stored, expected) -> None:
-    assert bool(plans.node_changes(stored)) is expected
+    assert bool(routes.node_changes(stored)) is expected
 
 
 HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"), EngineVolumes("c", "c", error="down")
@@ -226,13 +240,9 @@ HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"
 @pytest.mark.parametrize(
     ("asked", "engines", "expected"),
     [
-        (BACKUP, [BARE, HOLDER], TransferRoute((DATA,), on_swarm=False)),
-        (RESTORE, [BARE, HOLDER], TransferRoute((DATA,), "a", "a", on_swarm=False)),
-        (
-            RESTORE_ON_B,
-            [BARE, HOLDER, SILENT],
-            TransferRoute((TransferItem("data", "b", "b"),), "b", "b", on_swarm=False),
-        ),
+        (BACKUP, [BARE, HOLDER], DATA),
+        (RESTORE, [BARE, HOLDER], replace(DATA, target_id="a", target="a")),
+        (RESTORE_ON_B, [BARE, HOLDER, SILENT], TransferItem("data", "b", "b", target_id="b", target="b", is_new=True)),
         (MOVE, [HOLDER], "refused: only a Swarm's volumes can move. On plain Engines, back up and restore"),
         (AS_COPY, [HOLDER], "refused: db mounts volume copy. Choose another name for --as"),
         (BACKUP, [BARE], "not found: engine b has no volume data"),
@@ -243,7 +253,7 @@ HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"
     ],
 )
 def test_a_plain_engine_is_never_guessed(asked, engines, expected) -> None:
-    assert result(plans.route_on_engines, asked, engines, [declared("copy")]) == expected
+    assert result(routes.on_engines, single(asked), engines, [declared("copy")]) == expected
 
 
 # --- The transfer
@@ -295,6 +305,11 @@ def test_a_transfer_knows_whether_the_target_was_partial(asked, record, expected
 
 STRANGER = replace(UP, is_managed=False)
 UNMANAGED = "skep does not manage db, and cannot stop it for the copy. Stop it, or adopt it"
+RELEASING = replace(UP, is_releasing=True)
+RELEASE = (
+    "the release of db has not succeeded, and the start after the restore would repeat it. Wait for it, or run "
+    "`skep {}`. To restore the data for that release, run `skep {} --wait` first"
+)
 SERVER = "shop_rest serves repository offsite, and would be stopped for the copy. Use another repository"
 
 
@@ -308,6 +323,9 @@ SERVER = "shop_rest serves repository offsite, and would be stopped for the copy
         (BACKUP, STRANGER, "", [f"{UNMANAGED}, or add `--while running`"]),
         (HOT_BACKUP, STRANGER, "", []),
         (BACKUP, VolumeUser("shop_rest"), "", [SERVER]),
+        (RESTORE, replace(RELEASING, stack="shop"), "", [RELEASE.format("rollback shop", "stack stop shop")]),
+        (RESTORE, RELEASING, "", [RELEASE.format("workload rollback db", "workload stop db")]),
+        (MOVE_TO_B, RELEASING, "", []),
     ],
 )
 def test_damaged_data_and_impossible_stops_are_refused(asked, user, damage, expected) -> None:
@@ -328,8 +346,8 @@ def snapshot(id: str, time_s: float, **fields: Any) -> Snapshot:
     return replace(Snapshot(id, "data", SnapshotKind.BACKUP, time_s, "prod", "ours", 10), **fields)
 
 
-def listed(*snapshots: Snapshot) -> dict[str, Listing]:
-    return {"offsite": Listing(snapshots, "ours")}
+def listed(*found: Snapshot) -> dict[str, Listing]:
+    return {"offsite": Listing(found, "ours")}
 
 
 OLD, NEW = snapshot("b1", 60.5), snapshot("b2", 120)
@@ -379,7 +397,7 @@ NONE = "not found: repository offsite has no"
 )
 def test_a_restore_takes_the_newest_confirmed_backup_of_its_cluster(wish, listings, expected) -> None:
     def choose() -> list[str]:
-        stored, notes = plans.with_snapshots(planned(RESTORE), replace(RESTORE, **wish), [listings])
+        stored, notes = snapshots.with_snapshots(planned(RESTORE), replace(RESTORE, **wish), [listings])
         return [stored.transfer.snapshot, *notes]
 
     assert result(choose) == expected
@@ -388,15 +406,15 @@ def test_a_restore_takes_the_newest_confirmed_backup_of_its_cluster(wish, listin
 def test_a_backup_from_the_future_is_restored_only_by_its_id() -> None:
     listings = [listed(NEW, snapshot("f1", 86_400))]
     with pytest.raises(RefusedError, match="Add --at f1 for that one, or --at b2"):
-        plans.with_snapshots(planned(RESTORE), RESTORE, listings)
-    stored, _ = plans.with_snapshots(planned(RESTORE), replace(RESTORE, snapshot="f1"), listings)
+        snapshots.with_snapshots(planned(RESTORE), RESTORE, listings)
+    stored, _ = snapshots.with_snapshots(planned(RESTORE), replace(RESTORE, snapshot="f1"), listings)
     assert stored.transfer.snapshot == "f1"
 
 
 def test_companions_get_their_nearest_backups_from_any_repository() -> None:
     data = listed(OLD) | {"nas": Listing((NEW,), "ours"), "unused": Listing(())}
     log = listed(snapshot("l1", 60), snapshot("l2", 130), snapshot("l3", 300))
-    stored, notes = plans.with_snapshots(
+    stored, notes = snapshots.with_snapshots(
         planned(RESTORE_ON_B, DATA, LOG, TransferItem("tmp")), RESTORE, [data, log, listed()]
     )
     assert [(cargo.snapshot, cargo.repository) for cargo in stored.items] == [
@@ -425,14 +443,21 @@ FULL, ABSENT, UNKNOWN = Space(True, False, 50, 0), Space(False, False, 0, 50), J
 )
 def test_a_target_needs_room_and_is_saved_unless_seen_empty(source, target, expected) -> None:
     def measure() -> tuple[bool, str]:
-        stored, [note] = plans.with_space(planned(MOVE_TO_B), [source], [target])
+        stored, _, [note] = plans.with_space(planned(MOVE_TO_B), {"data": target}, {"data": source})
         return stored.items[0].must_save, note
 
     assert result(measure) == expected
 
 
+def test_a_follower_without_data_is_not_new_and_so_gets_its_pin() -> None:
+    stored = planned(RESTORE_ON_B, replace(DATA, snapshot="b1"), LOG)
+    stored, _, _ = plans.with_space(stored, {"data": ABSENT, "log": ABSENT}, {})
+    assert [item.is_new for item in stored.items] == [True, False]
+
+
 def test_a_user_can_accept_a_lack_of_room() -> None:
-    _, [note] = plans.with_space(planned(MOVE_TO_B), [FULL], [Space(True, False, 30, 19)], ignore_space=True)
+    targets = {"data": Space(True, False, 30, 19)}
+    _, _, [note] = plans.with_space(planned(MOVE_TO_B), targets, {"data": FULL}, ignore_space=True)
     assert note.startswith("the disk may fill up")
 
 
@@ -457,7 +482,7 @@ PLANS = {
         ),
         600,
         [
-            "copy volume data from a to repository offsite while db runs",
+            "copy volume data from a to repository offsite before the stop",
             "stop db for at most 10m",
             "read every file again, and copy the changes",
             "start db",
@@ -470,7 +495,7 @@ PLANS = {
         TransferObservation([UP]),
         0,
         [
-            "copy volume data from a to repository offsite",
+            "copy volume data from a to repository offsite while its services run",
             "note: db goes on writing, so the snapshot of a database's files may be useless",
         ],
     ),
@@ -481,11 +506,11 @@ PLANS = {
         [
             "pin volume data to node a first, which may restart its services",
             "save the current data of data on b, and read it back",
-            "copy volume data from a to b through repository offsite while db runs",
+            "copy volume data from a to b through repository offsite before the stop",
             "stop db for at most 10m",
             "read every file again, and copy the changes",
             "pin volume data to node b",
-            "start db on b",
+            "start db",
             "note: b may have an old copy of volume data. It is saved, and then replaced",
             "note: the old copy stays until `skep volume rm data --node a`",
             "note: skep never erases your own hosts. If it has created the old machine, its group may remove that once "
@@ -497,12 +522,12 @@ PLANS = {
         TransferObservation([VolumeUser("db", is_wanted=True)], nodes={"a": ""}),
         0,
         [
-            "check that snapshot b1 can be read",
+            "check that the snapshot of data can be read",
             "save the current data of data on a, and read it back",
             "stop db",
             "save that data again, and read back the changes",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on a",
-            "start db on a",
+            "start db",
             f"loss: the data of volume data on a is replaced by that of {THEN}",
         ],
     ),
@@ -519,7 +544,7 @@ PLANS = {
         [
             "save the current data of tmp on b, and read it back",
             f"restore snapshot b1 of {THEN} from repository nas into volume data on b",
-            "pin volumes data, log, tmp to node b",
+            *(f"pin volume {volume} to node b" for volume in ("data", "log", "tmp")),
             f"loss: volume data returns to its state of {THEN}, without the newer data on a",
             "loss: volume log has no backup, and its services will run on an empty volume on b",
             "loss: volume tmp has no backup, and its services will run on its old copy on b",
@@ -530,12 +555,12 @@ PLANS = {
 
 @pytest.mark.parametrize(("stored", "observed", "stop_s", "lines"), PLANS.values(), ids=PLANS)
 def test_a_plan_names_each_step_outage_and_loss(stored, observed, stop_s, lines) -> None:
-    plan = plans.plan_view(plans.with_constraints_first(stored, observed), observed, ())
+    plan = plan_views.plan_view(plans.with_constraints_first(stored, observed), observed, ())
     losses, notes = [f"loss: {loss}" for loss in plan.losses], [f"note: {note}" for note in plan.notes]
     assert (plan.stop_s, [*plan.steps, *losses, *notes]) == (stop_s, lines)
 
 
 def test_a_restore_warns_that_it_replaces_late_writes() -> None:
     stored = planned(RESTORE, replace(BACKED_UP, must_save=True))
-    (note,) = plans.plan_view(stored, TransferObservation([UP], nodes={"a": ""}), ()).notes
+    (note,) = plan_views.plan_view(stored, TransferObservation([UP], nodes={"a": ""}), ()).notes
     assert note.endswith("it replaces these writes too. To accept none, first stop db")

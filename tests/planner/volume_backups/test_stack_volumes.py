@@ -8,24 +8,24 @@ import pytest
 from skep.model.errors import RefusedError
 from skep.model.restic.restic import Space
 from skep.model.volume_backups.transfers import (
-    StackVolumesRequest,
     StoredTransfer,
     TransferItem,
     TransferKind,
     TransferRecord,
+    VolumesRequest,
 )
-from skep.planner.volume_backups import stack_volumes
+from skep.planner.volume_backups import plans, routes, stop_estimates
 from skep.planner.volumes.pins import VolumePresence
 from tests.planner.volume_backups.swarms import node
-from tests.planner.volume_backups.test_plans import declared, swarm
+from tests.planner.volume_backups.test_plans import declared, result, swarm
 
 GB = 10**9
 DATA, LOG = TransferItem("data", "A", "a", size_bytes=40 * GB), TransferItem("log", "B", "b", size_bytes=30 * GB)
 
 
 def transfer(kind: str, *cargo: TransferItem) -> StoredTransfer:
-    request = StackVolumesRequest(TransferKind(kind), "shop", "prod", "offsite", cargo)
-    return stack_volumes.new_transfer(request, defaultdict(lambda: TransferRecord("prod", "")), 0)
+    request = VolumesRequest(TransferKind(kind), "shop", "prod", "offsite", cargo)
+    return plans.new_transfer(request, defaultdict(lambda: TransferRecord("prod", "")), 0)
 
 
 @pytest.mark.parametrize(
@@ -40,15 +40,15 @@ def transfer(kind: str, *cargo: TransferItem) -> StoredTransfer:
     ],
 )
 def test_the_estimate_of_a_stop(log: TransferItem, last_s: float, estimate: str, warns: bool) -> None:
-    first, *warnings = stack_volumes.stop_notes((DATA, log), 600, 2, last_s)
+    first, *warnings = stop_estimates.stop_notes((DATA, log), 600, 2, last_s)
     assert (estimate in first, bool(warnings)) == (True, warns), first
 
 
 def test_many_small_files_lengthen_the_estimate_of_a_stop() -> None:
     uploads = TransferItem("uploads", size_bytes=800_000_000)
-    [counted, past_deadline] = stack_volumes.stop_notes([uploads], 60, 1, 0, {"uploads": 200_000})
+    [counted, past_deadline] = stop_estimates.stop_notes([uploads], 60, 1, 0, {"uploads": 200_000})
     assert ("about 2m4s" in counted, "200,000 files" in counted, "deadline" in past_deadline) == (True, True, True)
-    [uncounted] = stack_volumes.stop_notes([uploads], 60, 1, 0)
+    [uncounted] = stop_estimates.stop_notes([uploads], 60, 1, 0)
     assert "13s for 763MiB of data, and 1s more for each 1,800 files" in uncounted
 
 
@@ -75,22 +75,20 @@ TARGETS = {
 @pytest.mark.parametrize(("parts", "given", "expected"), TARGETS.values(), ids=TARGETS)
 def test_the_targets_of_a_restore(parts: tuple, given: dict[str, str], expected: str) -> None:
     survey, has = swarm(*parts), frozenset(given.get("holder", ""))
-    cargo = stack_volumes.with_homes(
-        (TransferItem(name, target=given.get("preferred", "")) for name in ("data", "log")), survey
-    )
+    cargo = tuple(TransferItem(name, target=given.get("preferred", "")) for name in ("data", "log"))
     seen = {"data": VolumePresence(lacks=frozenset("abc")), "log": VolumePresence(has, frozenset("abc") - has)}
-    request = StackVolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", cargo)
-    cargo, refusals = stack_volumes.with_targets(request, survey, survey.data.node(given.get("named", "")), seen)
-    assert expected in " ".join(refusals or [item.target for item in cargo])
+    request = VolumesRequest(TransferKind.RESTORE, "shop", "prod", "offsite", cargo)
+    found = result(routes.on_swarm, request, survey, survey.data.node(given.get("named", "")), seen)
+    assert expected in (found if isinstance(found, str) else " ".join(item.target for item in found))
 
 
 def test_the_volumes_of_one_node_must_fit_together() -> None:
     spaces = dict.fromkeys(("data", "log"), Space(exists=True, is_empty=True, size_bytes=0, free_bytes=50 * GB))
     data, log = replace(DATA, target_id="A", target="a"), replace(LOG, target_id="B", target="b")
-    stored, free, _ = stack_volumes.with_space(transfer("restore", data, log), spaces)
+    stored, free, _ = plans.with_space(transfer("restore", data, log), spaces, {})
     assert (free, [cargo.must_save for cargo in stored.items]) == ({"A": 10 * GB, "B": 20 * GB}, [True, True])
     with pytest.raises(RefusedError, match=r"a has .* free"):
-        stack_volumes.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces)
+        plans.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces, {})
 
 
 @pytest.mark.parametrize(("is_new", "order"), [(True, "mark restore load pin"), (False, "mark load restore pin")])

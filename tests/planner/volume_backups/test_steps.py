@@ -268,9 +268,14 @@ STOPS = {
         seen(RELEASING),
         Wait("waiting until the release of db has succeeded or is rolled back", 1800),
     ),
-    "a restore needs neither a finished release nor the old node": (
+    "a restore waits for a release that began after its plan": (
+        at("restore", "wait"),
+        seen(RELEASING),
+        Wait("waiting until the release of db has succeeded or is rolled back", 1800),
+    ),
+    "a restore does not need the old node": (
         at("restore", "wait", target="b"),
-        seen(RELEASING, nodes={"B": ""}, strays={"data": "c"}),
+        seen(replace(RELEASING, is_releasing=False), nodes={"B": ""}, strays={"data": "c"}),
         {"step": "stop", "deadline_s": 0},
     ),
     "a locked repository delays the stop": (at("backup", "wait"), seen(others=[busy("backup", "tidy")]), QUEUE),

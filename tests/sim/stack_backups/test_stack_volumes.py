@@ -14,11 +14,11 @@ from skep.model.views.views import Caller
 from skep.model.views.volume_views import VolumeRequest
 from skep.model.volume_backups.transfers import (
     Reservation,
-    StackVolumesRequest,
     StoredTransfer,
     TransferItem,
     TransferKind,
     TransferStep,
+    VolumesRequest,
 )
 from skep.model.volumes.copy_marks import CopyState, marked
 from skep.planner.volume_backups import dependency_order
@@ -90,7 +90,7 @@ class App:
     async def start(self, kind: TransferKind, cargo: tuple[TransferItem, ...] = BOTH, **fields: Any) -> None:
         self.id += "1"
         self.shop.is_restoring |= kind is RESTORE
-        request = StackVolumesRequest(kind, "shop", "managers", "offsite", cargo, self.id, set_id=self.id, **fields)
+        request = VolumesRequest(kind, "shop", "managers", "offsite", cargo, self.id, set_id=self.id, **fields)
         self.plan = await self.stack_volumes.plan(request)
         self.changes.clear()
         await self.stack_volumes.start(replace(request, cargo=self.plan.items))

@@ -15,10 +15,18 @@ from skep.controller.state.stack_history import stack_of
 from skep.model.runs.runs import RunRequest
 from skep.model.stack_backups.stack_transfers import StackTransfer
 from skep.model.views.views import ApplyOptions
-from skep.model.volume_backups.transfers import TransferKind, TransferRequest
+from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from skep.planner.releases.changes import Reach, data_obstacle
 from skep.planner.volume_backups.restic_tags import SEAL_TAG
-from tests.sim.stack_backups.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
+from tests.sim.stack_backups.application import (
+    BACKUP,
+    DATA,
+    POSTGRES_VARIABLES,
+    RESTORE,
+    UPLOADS,
+    Application,
+    with_application,
+)
 from tests.sim.stack_backups.test_before_release import ANN, image, stated
 from tests.sim.stack_files import SHOP, request
 
@@ -85,6 +93,28 @@ async def rolled_back(app: Application, deploy: dict[str, Any] = ONCE) -> StackT
     await app.core.commands.rollback(SHOP, None, ANN)
     await app.settle()
     return backup
+
+
+async def restore_volume(app: Application, volume: str, snapshot: str, **fields: Any) -> tuple[str, Transfer]:
+    """Restore a single volume. Returns the notes of its plan, and the transfer."""
+    ran = tasks(app)
+    asked = TransferRequest(TransferKind.RESTORE, volume, "ann", snapshot=snapshot, force=True, **fields)
+    plan = await app.core.transfers.plan(asked)
+    started = await app.core.transfers.start(asked)
+    result = await app.core.transfers.get(volume, started.id, wait_s=900)
+    assert result.state == "succeeded", result
+    await app.settle()
+    assert tasks(app) == ran
+    return str(plan.notes), result
+
+
+async def with_files(app: Application) -> dict[str, str]:
+    """Like `opened`, with a PostgreSQL whose files are saved. Returns the snapshot of each volume."""
+    app.db |= {"x-skep": {}, "environment": POSTGRES_VARIABLES}
+    await opened(app)
+    app.expect_losses()
+    records = app.core.transfers.records
+    return {item.volume: item.snapshot for stored in records.of_stack("managers", "shop") for item in stored.items}
 
 
 async def is_marked(app: Application) -> bool:
@@ -299,6 +329,59 @@ async def test_only_a_release_reruns_and_only_an_awaited_job(app: Application) -
     assert "web:1" in unquote(recorded), "a rebuild would run the undone migration"
     document = await app.core.catalog.require(SHOP)
     assert "the job migrate" in data_obstacle(release_of(document, "managers", ()), Reach())
+
+
+# --- Restores of single volumes
+
+
+@with_application
+async def test_a_release_reruns_the_job_that_a_volumes_restore_has_undone(app: Application) -> None:
+    snapshots = await with_files(app)
+    await release(app, 2)
+    await app.core.commands.rollback(SHOP, None, ANN)
+    await app.settle()
+    notes, _ = await restore_volume(app, DATA, snapshots[DATA])
+    assert DO_NOT_RUN in notes
+    await app.restart()
+    assert app.core.sets.records.job_images("shop") == {"web:1"}
+    assert await is_marked(app)
+    earlier = tasks(app)
+    await app.send()
+    await assert_runs_once(app, earlier)
+
+
+@with_application
+async def test_only_older_data_of_the_jobs_database_undoes_it(app: Application) -> None:
+    snapshots = await with_files(app)
+    told = [(await restore_volume(app, DATA, snapshots[DATA]))[0]]
+    await release(app, 2)
+    told.append((await restore_volume(app, UPLOADS, snapshots[UPLOADS]))[0])
+    told.append((await restore_volume(app, DATA, snapshots[DATA], as_name="copy"))[0])
+    assert JOB not in str(told)
+    assert not await is_marked(app)
+
+
+@with_application
+async def test_the_undo_of_a_volumes_restore_ends_the_mark(app: Application) -> None:
+    snapshots = await with_files(app)
+    await release(app, 2)
+    _, restored = await restore_volume(app, DATA, snapshots[DATA])
+    assert await is_marked(app)
+    notes, undone = await restore_volume(app, DATA, restored.saved_snapshot)
+    assert JOB not in notes
+    assert not await is_marked(app)
+    await restore_volume(app, DATA, undone.saved_snapshot)
+    assert await is_marked(app)
+    assert "web:1" in app.core.sets.records.job_images("shop")
+
+
+@with_application
+async def test_the_restore_of_a_databases_files_alone_undoes_its_job(app: Application) -> None:
+    await with_files(app)
+    backup = await app.core.sets.get("shop")
+    await release(app, 2)
+    await restore(app, backup, selected=("db",))
+    assert await is_marked(app)
 
 
 # --- The end of a mark

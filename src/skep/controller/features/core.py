@@ -39,7 +39,6 @@ from skep.controller.runs.jobs import Jobs
 from skep.controller.runs.records import RunRecords
 from skep.controller.runs.runner import RUNS
 from skep.controller.runs.runs import Runs
-from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.state.documents import Documents
 from skep.controller.state.events import EventLog
 from skep.controller.state.leader_store import LeaderStore
@@ -59,6 +58,7 @@ from skep.controller.unsaved.search import FileSearch
 from skep.controller.unsaved.sources import FillSources
 from skep.controller.volume_backups.guard import block_of_run
 from skep.controller.volume_backups.marks import Marks
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_images import GroupImages

@@ -14,6 +14,7 @@ from skep.controller.volume_backups.job_keys import JobKeys
 from skep.controller.volume_backups.node_freezes import NodeFreezes
 from skep.controller.volume_backups.node_logins import NodeLogins
 from skep.controller.volume_backups.node_swaps import NodeSwaps
+from skep.controller.volume_backups.plans import TransferPlanner
 from skep.controller.volume_backups.policies import Policies
 from skep.controller.volume_backups.problems import BackupProblems
 from skep.controller.volume_backups.repository_health import RepositoryHealth
@@ -59,6 +60,7 @@ class BackupFeature(Feature):
             NodeFreezes(logins, world.freezer),
             core.early_stops,
             NodeSwaps(logins, world.swapper),
+            core.undone_jobs,
         )
         self.cluster_volumes = cluster_volumes
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
@@ -66,8 +68,9 @@ class BackupFeature(Feature):
         self._driver = TransferDriver(
             records, cluster_volumes, jobs, events, clock, world.wakeups.wake, core.supervisor
         )
-        self.stack_volumes = StackVolumes(cluster_volumes, jobs, clock)
-        self.transfers = Transfers(cluster_volumes, jobs, events, clock, core.helper_image.name)
+        planner = TransferPlanner(cluster_volumes, jobs, clock, core.helper_image.name)
+        self.stack_volumes = StackVolumes(planner, cluster_volumes, clock)
+        self.transfers = Transfers(planner, cluster_volumes, jobs, events, clock)
         policies = Policies(core.catalog, core.topology, core.pins)
         self.policies = policies
         holds = core.maintenance_blocks

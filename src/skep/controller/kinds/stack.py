@@ -10,7 +10,6 @@ from skep.controller.kinds.handler import SWARM_CONTINUES, Candidate, KindHandle
 from skep.controller.kinds.members import KindParts
 from skep.controller.loop.reconciler import Actions
 from skep.controller.operations.logs.stream import WorkloadLogs
-from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import IsClosed
 from skep.controller.stacks.images import StackImages
@@ -28,6 +27,7 @@ from skep.controller.state.site_pause import SitePause
 from skep.controller.state.stack_history import current_deploy, retried, rollback_target, rotated_objects
 from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.model.errors import Fault, RefusedError, SkepError, UnavailableError
 from skep.model.remarks import as_notes
 from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec

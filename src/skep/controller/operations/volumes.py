@@ -44,10 +44,11 @@ from skep.model.volumes.volumes import (
 )
 from skep.planner.stack_backups.problems import with_stack
 from skep.planner.volume_backups.marks import as_whole, last_writer
-from skep.planner.volume_backups.plans import EngineVolumes, busy_refusal
+from skep.planner.volume_backups.plans import busy_refusal
 from skep.planner.volume_backups.policy_checks import policy_text
 from skep.planner.volume_backups.problems import failed_backups
 from skep.planner.volume_backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
+from skep.planner.volume_backups.routes import EngineVolumes
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import VolumeSurvey
 from skep.planner.volumes.pins import VolumePresence

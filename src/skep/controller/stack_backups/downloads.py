@@ -24,8 +24,8 @@ from skep.model.stack_backups.downloads import Download, DownloadRequest, Invent
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.stack_backups.downloads import other_backups, source_of
 from skep.planner.volume_backups.members import CoveredStack
-from skep.planner.volume_backups.plans import why_closed
 from skep.planner.volume_backups.reports import ID_SHOWN
+from skep.planner.volume_backups.routes import why_closed
 from skep.planner.volumes.sites import site_of
 from skep.ports import Clock, Engine, RunsCommands, can
 

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.stack_backups.dump_spaces import DumpSpaces
-from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.state.revisions import must_not_run
 from skep.controller.state.sandboxes import has_test_data, sandbox_of
 from skep.controller.state.stack_history import current_deploy, unfinished_jobs
@@ -20,6 +19,7 @@ from skep.controller.volume_backups.plan_results import PlanResults
 from skep.controller.volume_backups.policies import Policies
 from skep.controller.volume_backups.restic_jobs import ResticJobs
 from skep.controller.volume_backups.stack_volumes import StackVolumes
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.model import suggest
 from skep.model.app_jobs import scratch_name
 from skep.model.backup_policy import StackPolicy
@@ -43,7 +43,7 @@ from skep.model.stack_backups.stack_transfers import (
     StoredStackTransfer,
 )
 from skep.model.stack_backups.undone_jobs import RestoredBackup
-from skep.model.volume_backups.transfers import StackVolumesPlan, StackVolumesRequest, TransferItem
+from skep.model.volume_backups.transfers import TransferItem, VolumesPlan, VolumesRequest
 from skep.planner.installation.rebuild import recorded_images
 from skep.planner.sandboxes.fills import fill_losses, fill_remarks, swapped_names_refusal, without_builds
 from skep.planner.stack_backups import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
@@ -54,7 +54,8 @@ from skep.planner.stack_backups.steps import BACKUP, DRILL
 from skep.planner.volume_backups import choices, database_files
 from skep.planner.volume_backups.freezes import stop_refusal
 from skep.planner.volume_backups.members import CoveredStack, Member
-from skep.planner.volume_backups.plans import repository_for, waived, why_closed
+from skep.planner.volume_backups.plans import repository_for, waived
+from skep.planner.volume_backups.routes import why_closed
 from skep.planner.volumes.sites import site_of
 from skep.store.documents import SpecDocument
 
@@ -299,10 +300,6 @@ class StackTransferPlanner:
     ) -> Planned:
         """Plan a backup. A dump is written to its database's disk, so a lack of space there needs `force`."""
         stack = observed.stack
-        # After a rebuild, writes to repositories are paused. The rebuild may be a rehearsal, and the original
-        # installation may still use the same repository.
-        if refusal := self.jobs.pause.refusal():
-            raise RefusedError(refusal)
         assert stored.request is not None
         items = plans.items_to_back_up(observed, prefers_freeze=stored.request.prefers_freeze)
         volumes = plans.volumes_request(stored, stack, items)
@@ -347,8 +344,8 @@ class StackTransferPlanner:
         return stored, shortages, notes
 
     async def _plan_volumes(
-        self, request: StackTransferRequest, volumes: StackVolumesRequest, now_s: float
-    ) -> tuple[StackVolumesPlan, str]:
+        self, request: StackTransferRequest, volumes: VolumesRequest, now_s: float
+    ) -> tuple[VolumesPlan, str]:
         """Plan all volumes of a backup, or only the dumped ones. Also returns the reason for the latter."""
         dumps = [item for item in volumes.items if item.is_dump]
         if len(dumps) == len(volumes.items):
@@ -375,7 +372,7 @@ class StackTransferPlanner:
             raise dumps_only.NothingToSaveError(why)
         return await self.volumes.plan(volumes.with_items(dumps)), why
 
-    async def _why_without_files(self, request: StackTransferRequest, plan: StackVolumesPlan, now_s: float) -> str:
+    async def _why_without_files(self, request: StackTransferRequest, plan: VolumesPlan, now_s: float) -> str:
         """Why the request does not allow the planned backup of the files, or ""."""
         if request.never_stops and plan.view.stops:
             return dumps_only.why_stopping(plan.view.stops)
@@ -478,12 +475,6 @@ class StackTransferPlanner:
 
         shortages, space_notes = plans.check_space(stored, plans.scratch_bytes(stored), volumes_plan.free_bytes)
         space_notes += waived(shortages, stored.transfer, ignore_space=request.ignore_space)
-        # The snapshot of the overwritten data is a write to the repository, and such writes may be paused.
-        saves_old_data = not volumes_request.no_save and any(item.must_save for item in volumes_plan.items)
-        if saves_old_data and (
-            paused := self.jobs.pause.refusal("To replace the data without saving it first, add --no-save")
-        ):
-            raise RefusedError(paused)
         sources = other_stacks.source_notes(backup) if request.source_stack else ()
         late_writes = plans.late_write_notes(stored, observed, volumes_plan.view.stops)
         notes = [*warnings, *sources, *late_writes, *plans.restore_notes(stored, stack), *space_notes]

@@ -17,7 +17,6 @@ from skep.controller.admission.preview import change_of
 from skep.controller.loop import cohorts
 from skep.controller.loop.reconciler import AUTHOR, ReconcileResult, backup_block
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.database_starts import DatabaseStarts, IsClosed
 from skep.controller.stacks.failed_releases import asks_for_rollback, obstacle_of, release_of, serving_spec
@@ -34,6 +33,7 @@ from skep.controller.state.stack_history import adopts, current_deploy, differs,
 from skep.controller.state.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
 from skep.model.docker.engine import KILLED_CODE, Task
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError

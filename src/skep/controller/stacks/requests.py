@@ -10,7 +10,6 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.admission.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.controller.off_loop import compute_off_loop
-from skep.controller.stack_backups.undone_jobs import UndoneJobs
 from skep.controller.stacks.abandoned_jobs import (
     abandoned_job_warnings,
     jobs_to_leave,
@@ -54,6 +53,7 @@ from skep.controller.state.stack_history import (
     summary,
 )
 from skep.controller.state.stack_workloads import OwnedWorkloads, is_kept, workloads_of
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.controller.workloads.swarm.stack_services import is_taken_over
 from skep.model.backup_policy import AUTO, StackPolicy

@@ -1,6 +1,7 @@
 """Decides which undone jobs a deploy runs again, and says so in its plan.
 
-A job is *undone* if a restore has brought back data from before its run: see `controller/stack_backups/undone_jobs.py`.
+A job is *undone* if a restore has brought back data from before its run. `controller/volume_backups/undone_jobs.py`
+tracks that.
 A deploy skips an unchanged job, so its release would start on data that lacks the migration. Therefore a deploy that
 changes the stack, and is no rollback, *reruns* the undone jobs that a service waits for. Any other job might send mail
 or import data twice, and is left to the user. `undone` always has full names.

@@ -179,9 +179,13 @@ class TransferRecords:
         found = (stored for document in documents for stored in document.transfers if stored.transfer.stack == stack)
         return [replace(stored, transfer=self._shown(stored.transfer)) for stored in found]
 
+    def restores(self, cluster: str) -> list[StoredTransfer]:
+        """The kept restores, oldest first."""
+        return [stored for stored in self._oldest_first(cluster) if stored.transfer.kind is TransferKind.RESTORE]
+
     def restored(self, cluster: str) -> dict[str, TransferItem]:
         """By volume, its item in the last kept restore that has filled it."""
-        restores = (stored for stored in self._oldest_first(cluster) if stored.transfer.kind is TransferKind.RESTORE)
+        restores = self.restores(cluster)
         return {item.volume: item for stored in restores for item in stored.items if item.fill == "pinned"}
 
     def last_fills(self, cluster: str) -> dict[str, StoredTransfer]:

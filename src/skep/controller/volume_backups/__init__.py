@@ -4,7 +4,8 @@ Each backup, restore or move is a *transfer*: a stored state machine. Its copies
 services or containers that run restic on the volume's node. A *pin* keeps a service on the node that has its data. A
 *mark* is a node label that says whether the node's copy is whole.
 
-1. `transfers.py` plans a request, and stores its transfer. `stack_volumes.py` does that for all volumes of a stack.
+1. `plans.py` plans or refuses each request. `transfers.py` stores the transfer of a single volume, whose snapshots
+   `snapshots.py` chooses. `stack_volumes.py` stores that of a stack.
 2. `driver.py` then observes, stores the next state, and only then acts. Read it first. It sees the cluster through
    `cluster_volumes.py`, prepares a stop with `stop_checks.py`, and runs jobs through `restic_jobs.py`, at the pace of
    `job_work.py`. `job_states.py` reads their outcomes. `node_freezes.py` has hosts freeze the writers of a backup that
@@ -24,6 +25,7 @@ The rest looks after repositories, and reports:
   repository. `job_keys.py` gives a repository a second key, which jobs open faster.
 - `searches.py` looks for a new volume's backups before its first use. `mount_watch.py` finds files that no backup has.
 - `uncovered.py` finds the data that stacks leave without a backup, unless their files say so.
+- `undone_jobs.py` tracks the one-shot jobs whose work a restore has taken out of the data.
 - `copy_watch.py` follows an unsaved old copy to the new node of its machine.
 - `problems.py` publishes the problems of backups and repositories.
 """

@@ -23,6 +23,7 @@ from skep.controller.volume_backups.marks import Marks
 from skep.controller.volume_backups.node_freezes import NodeFreezes
 from skep.controller.volume_backups.node_swaps import NodeSwaps
 from skep.controller.volume_backups.stop_checks import StopChecks
+from skep.controller.volume_backups.undone_jobs import UndoneJobs
 from skep.controller.volume_pins import LOOK_S, Pins, constrain
 from skep.controller.workloads.swarm.early_stops import EarlyStops
 from skep.controller.workloads.swarm.group_readiness import has_unsettled_template
@@ -44,13 +45,12 @@ from skep.model.volume_backups.transfers import (
     StoredTransfers,
     Transfer,
     TransferKind,
-    TransferRequest,
     TransferStep,
 )
 from skep.model.volumes.volumes import local_volumes, volumes_on
 from skep.planner.render.service_spec import WORKLOAD_LABEL, canary_name
 from skep.planner.stacks.on_engine import with_restart
-from skep.planner.volume_backups import dependency_order, plans
+from skep.planner.volume_backups import dependency_order, routes
 from skep.planner.volume_backups.observation import (
     TransferObservation,
     VolumeUser,
@@ -58,8 +58,8 @@ from skep.planner.volume_backups.observation import (
     watched_nodes,
     will_start,
 )
-from skep.planner.volume_backups.plans import EngineVolumes, TransferRoute
 from skep.planner.volume_backups.records import concerns, disturbs, keeps_stopped, mounted
+from skep.planner.volume_backups.routes import EngineVolumes
 from skep.planner.volumes.changes import VolumeSurvey, survey_of, would_rerun
 from skep.planner.volumes.databases import database_volumes
 from skep.planner.volumes.sites import SwarmData, pin_to, site_of
@@ -107,6 +107,7 @@ class ClusterVolumes:
     freezes: NodeFreezes
     early_stops: EarlyStops
     swaps: NodeSwaps
+    undone_jobs: UndoneJobs
 
     # --- Requests
 
@@ -135,17 +136,6 @@ class ClusterVolumes:
         """The cluster's workloads with mounts. One that names no cluster belongs to that of its members."""
         declared = await self.pins.declared(cluster)
         return [spec for spec in declared if self.observations.made_in(spec.key) in ("", cluster)]
-
-    async def route(self, request: TransferRequest, cluster: str) -> TransferRoute:
-        """Find the volumes and nodes of a request."""
-        await self.marks.recall(cluster)
-        specs = await self.specs(cluster)
-        if (engines := await self.engine_volumes(cluster)) is not None:
-            route = plans.route_on_engines(request, engines, specs)
-        else:
-            route = plans.route_on_swarm(request, *await self.survey(cluster, request.node))
-        items = [await self.images.with_twin(cluster, item, specs) for item in route.items]
-        return replace(route, items=tuple(items))
 
     async def survey(self, cluster: str, node: str) -> tuple[VolumeSurvey, Node | None]:
         """Read where a Swarm's volumes are. Also returns its node with this name, if any is given."""
@@ -295,6 +285,7 @@ class ClusterVolumes:
             is_unsettled=document.removed or (has_replicas and not is_unmanaged and not has_noticed),
             is_bystander=not disturbs(stored, spec),
             has_domain=bool(spec.stack and spec.stack.options.domains),
+            stack=spec.stack.stack if spec.stack else "",
         )
 
     async def _runs_once(self, stored: StoredTransfer, document: SpecDocument, spec: WorkloadSpec) -> bool:
@@ -340,7 +331,7 @@ class ClusterVolumes:
         return TransferObservation(
             users,
             task_ids,
-            nodes={node.id: plans.why_closed(node) for node in data.nodes},
+            nodes={node.id: routes.why_closed(node) for node in data.nodes},
             pins=homes,
             labels={name: node.id for node in data.nodes for name in volumes_on(node) if homes.get(name) == node.id},
             strays={pin.volume: pin.strayed_to for pin in pins if pin.strayed_to},
@@ -351,9 +342,9 @@ class ClusterVolumes:
 
     async def _placement_fault(self, stored: StoredTransfer, data: SwarmData) -> str:
         """Why services could no longer follow their volumes to a new node, or ""."""
-        changes = plans.node_changes(stored)
+        changes = routes.node_changes(stored)
         specs = await self.specs(stored.transfer.cluster) if changes else ()
-        faults = (plans.late_placement_fault(change, data, specs) for change in changes)
+        faults = (routes.late_placement_fault(change, data, specs) for change in changes)
         return next(filter(None, faults), "")
 
     async def _absent_volumes(self, stored: StoredTransfer, data: SwarmData) -> list[str]:

@@ -170,6 +170,7 @@ class TransferDriver:
         """Look for files that the stop would delete. That takes time, so the facts are then observed again."""
         self._records.show(stored.transfer, _progress(stored, steps.PREPARE_STOP, Count()))
         observed = facts.observed or await self._cluster_volumes.observe(stored)
+        await self._cluster_volumes.undone_jobs.expect(stored)
         check, swap_fault = await asyncio.gather(
             self._cluster_volumes.stops.prepare(stored, observed), self._cluster_volumes.swaps.prepare(stored)
         )

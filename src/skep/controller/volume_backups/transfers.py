@@ -1,7 +1,7 @@
-"""Takes the requests for backups, restores and moves. A transfer is stored here, and `driver.py` carries it out."""
+"""Takes the requests for single volumes. `plans.py` plans a transfer, this stores it, and `driver.py` runs it."""
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -9,11 +9,13 @@ from functools import partial
 from skep.controller.state.events import EventLog
 from skep.controller.state.revisions import attribution
 from skep.controller.volume_backups.cluster_volumes import ClusterVolumes
+from skep.controller.volume_backups.plans import TransferPlanner
 from skep.controller.volume_backups.restic_jobs import ResticJobs
+from skep.controller.volume_backups.snapshots import SnapshotChooser, list_snapshots
 from skep.model.backup_policy import BackupPolicy
-from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError
 from skep.model.restic import restic
-from skep.model.restic.restic import Cause, JobFailure, Listing, SnapshotKind, Space
+from skep.model.restic.restic import JobFailure, Listing, SnapshotKind
 from skep.model.spec import Mount
 from skep.model.volume_backups.transfers import (
     SnapshotView,
@@ -27,33 +29,33 @@ from skep.model.volume_backups.transfers import (
     TransferState,
     TransferStep,
     VolumeHistoryView,
+    VolumesPlan,
 )
 from skep.model.volumes.volumes import is_local
-from skep.planner.volume_backups import database_files, old_copies, plans, safeguards, transitions
-from skep.planner.volume_backups.choices import needs_choice
-from skep.planner.volume_backups.expected_stops import stop_warnings
+from skep.planner.volume_backups import plans, transitions
 from skep.planner.volume_backups.freezes import NO_IMPLIED_STOP, is_implied, stop_refusal
-from skep.planner.volume_backups.observation import TransferObservation
 from skep.planner.volume_backups.policy_checks import policy_text
-from skep.planner.volume_backups.records import old_copies_by_node, with_present_id, with_transfer
+from skep.planner.volume_backups.records import with_present_id, with_transfer
 from skep.planner.volume_backups.reports import end_event, start_event, subject_of
 from skep.planner.volumes.pins import linked
 from skep.ports import Clock
-
-_Listings = dict[str, Listing | JobFailure]
-"""The snapshots of one volume, by repository."""
 
 
 class Transfers:
     """Plans, starts, cancels and reads the transfers of single volumes.
 
-    In each method, an empty `cluster` stands for the one that has the volume. `shell_image` opens a saved copy.
+    In each method, an empty `cluster` stands for the one that has the volume.
     """
 
     def __init__(
-        self, cluster_volumes: ClusterVolumes, jobs: ResticJobs, event_log: EventLog, clock: Clock, shell_image: str
+        self,
+        planner: TransferPlanner,
+        cluster_volumes: ClusterVolumes,
+        jobs: ResticJobs,
+        event_log: EventLog,
+        clock: Clock,
     ) -> None:
-        self._shell_image = shell_image
+        self._planner = planner
         self._cluster_volumes = cluster_volumes
         self._jobs = jobs
         self._event_log = event_log
@@ -70,13 +72,10 @@ class Transfers:
 
     # --- Plans
 
-    async def plan(self, request: TransferRequest, *, probe: bool = True) -> TransferPlanView:
-        """What `start` would do. Raises RefusedError with a line for each refusal.
-
-        A restore and a move run short jobs that only read. Without `probe`, a move does not measure the space.
-        """
-        _, plan = await self._prepare(request, await self._cluster_for(request), probe=probe)
-        return plan
+    async def plan(self, request: TransferRequest) -> TransferPlanView:
+        """What `start` would do. Raises RefusedError with a line for each refusal. Its short jobs only read."""
+        plan = await self._prepare(request, await self._cluster_for(request), is_dry_run=True)
+        return plan.view
 
     async def _cluster_for(self, request: TransferRequest) -> str:
         """Check the names in a request, and find its cluster."""
@@ -90,142 +89,23 @@ class Transfers:
             raise RefusedError(f"--as needs another name than {request.volume}")
         return await self._cluster_volumes.cluster_of(request.volume, request.cluster)
 
-    async def _prepare(
-        self, request: TransferRequest, cluster: str, *, probe: bool = True
-    ) -> tuple[StoredTransfer, TransferPlanView]:
-        """Build the transfer of a request and its plan, or raise RefusedError. This stores nothing."""
-        names_source = request.kind is TransferKind.BACKUP and bool(request.node)
-        if names_source and await self._cluster_volumes.engine_volumes(cluster) is None:
-            return await self._prepare_old_copy(request, cluster)
-        route = await self._cluster_volumes.route(request, cluster)
-        policy = await self._policy(cluster, request.volume)
+    async def _prepare(self, request: TransferRequest, cluster: str, *, is_dry_run: bool = False) -> VolumesPlan:
+        """Plan a request as one with a single item, or raise RefusedError. This stores nothing."""
+        policies = await self._policies(cluster)
+        policy = policies.get(request.volume)
         repository = plans.repository_for(request, policy, self._jobs.repositories)
-        records = {item.volume: self.records.of(cluster, item.volume) for item in route.items}
-        bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
-        items, notes = await self._cluster_volumes.freezes.plan(cluster, plans.with_while(request, route, policy))
-        stored = plans.new_transfer(bare, request, replace(route, items=items), policy, records)
-        if active := self.records.rival(cluster, _volumes_of(stored.transfer)):
-            raise RefusedError(plans.busy_refusal(active))
-        observed = await self._cluster_volumes.observe(stored)
-        refusals = [*route.refusals, *plans.refusals(stored, observed, records, self._jobs.repositories[repository])]
-        await self._require_possible(stored, refusals)
-        stored, mount_notes = await self._cluster_volumes.stops.plan(stored, observed)
-        stored = plans.with_constraints_first(stored, observed)
-        if request.kind is TransferKind.RESTORE:
-            stored, notes = await self._probe_restore(stored, request, observed)
-        elif request.kind is TransferKind.MOVE and probe:
-            nodes = (stored.transfer.source_id, stored.transfer.target_id)
-            sources, targets = await asyncio.gather(*(self._measure(stored, node) for node in nodes))
-            stored, notes = plans.with_space(stored, sources, targets, ignore_space=request.ignore_space)
-        notes += stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
-        if request.kind is TransferKind.MOVE and self._jobs.repositories[repository].folder:
-            notes.append(f"repository {repository} is a folder, so the move works only if both nodes share that")
-        plan = plans.plan_view(stored, observed, [*mount_notes, *notes])
-        if plan.stops and is_implied(request.due_s, policy):
-            raise RefusedError(f"{stop_refusal(plan.stops)}. {NO_IMPLIED_STOP}")
-        return stored, plan
-
-    async def _prepare_old_copy(
-        self, request: TransferRequest, cluster: str
-    ) -> tuple[StoredTransfer, TransferPlanView]:
-        """Like `_prepare`, for the backup of the old copy on the request's node."""
-        volume = request.volume
-        if request.during:
+        single = plans.volume_request(request, cluster, repository, policy, self.records.of(cluster, request.volume))
+        chooser = SnapshotChooser(self._cluster_volumes, self._jobs, request, policies)
+        plan = await self._planner.plan(single, chooser.choose, is_dry_run=is_dry_run)
+        chooser.require_choice(plan.stored)
+        if request.during and plan.stored.transfer.is_of_old_copy:
             raise RefusedError("no service uses an old copy, so its backup takes no --while")
-        await self._cluster_volumes.marks.recall(cluster)
-        survey, node = await self._cluster_volumes.survey(cluster, request.node)
-        assert node is not None
-        known = old_copies_by_node(self.records.document(cluster, volume), survey.data.nodes).get(node.id)
-        seen = await self._cluster_volumes.pins.look_for(cluster, volume, [node])
-        aside = old_copies.aside_item(self.records.unfinished(), cluster, volume, node)
-        item = aside or old_copies.item_of(survey, volume, node, known, seen)
-        repository = plans.repository_for(request, await self._policy(cluster, volume), self._jobs.repositories)
-        bare = plans.bare_transfer(request, cluster, repository, self._clock.wall_s())
-        stored = old_copies.new_transfer(bare, item, old_copies.reader_of(item, survey.specs, self._shell_image))
-        if active := self.records.rival(cluster, [volume]):
-            raise RefusedError(plans.busy_refusal(active))
-        in_use = "" if aside else safeguards.old_copy_in_use(stored, await self._cluster_volumes.observe(stored))
-        await self._require_possible(stored, [in_use] if in_use else [])
-        return stored, old_copies.plan_view(stored.transfer)
+        if plan.view.stops and is_implied(request.due_s, policy):
+            raise RefusedError(f"{stop_refusal(plan.view.stops)}. {NO_IMPLIED_STOP}")
+        return plan
 
-    async def _require_possible(self, stored: StoredTransfer, known: Sequence[str]) -> None:
-        """Raise RefusedError with the `known` refusals and those of the transfer's repository, if there are any."""
-        transfer = stored.transfer
-        refusals = [*known]
-        if stored.on_swarm and (fault := await self._jobs.access_fault(transfer.cluster, transfer.repository)):
-            refusals.append(fault)
-        if transfer.kind is not TransferKind.RESTORE and self._jobs.pause.is_on:
-            refusals.append(self._jobs.pause.refusal())
-        if refusals:
-            raise RefusedError("\n".join(refusals))
-
-    async def _probe_restore(
-        self, stored: StoredTransfer, request: TransferRequest, observed: TransferObservation
-    ) -> tuple[StoredTransfer, list[str]]:
-        """Choose the snapshots of a restore, and measure its target. Also returns the notes for the plan."""
-        transfer = stored.transfer
-        # With `--as`, the first of `volumes` is the new name, which has no snapshots.
-        volumes = (transfer.volume, *transfer.volumes[1:])
-        listings = (self._listings(transfer, request, volume) for volume in volumes)
-        found, spaces = await asyncio.gather(asyncio.gather(*listings), self._measure(stored, transfer.target_id))
-        unread_notes = [*_unread(request, found)]
-        read = [*map(_readable, found)]
-        is_stopped = bool(observed.users) and not any(user.is_wanted for user in observed.users)
-        stored, snapshot_notes = plans.with_snapshots(stored, request, read, is_stopped=is_stopped)
-        stored, version_notes = await self._check_versions(stored, request, read)
-        stored, space_notes = plans.with_space(stored, (), spaces, ignore_space=request.ignore_space)
-        plans.require_whole(stored)
-        is_chosen = bool(request.snapshot or request.at_s)
-        if not is_chosen and needs_choice(await self._policy(transfer.cluster, transfer.volume), stored.items):
-            raise plans.refusal_without_at(transfer, read[0])
-        will_save = not request.no_save and any(item.must_save for item in stored.items)
-        if self._jobs.pause.is_on and will_save:  # a paused site writes nothing to a repository
-            raise RefusedError(self._jobs.pause.refusal("To replace the data without saving it first, add --no-save"))
-        stored, swap_notes = await self._cluster_volumes.swaps.plan(stored, spaces, ignore_space=request.ignore_space)
-        return stored, [*unread_notes, *snapshot_notes, *version_notes, *space_notes, *swap_notes]
-
-    async def _check_versions(
-        self, stored: StoredTransfer, request: TransferRequest, read: Sequence[Mapping[str, Listing]]
-    ) -> tuple[StoredTransfer, list[str]]:
-        """Refuse a database's files that its image may not read. With `any_version`, they only get warnings."""
-        cluster = stored.transfer.cluster
-        specs = await self._cluster_volumes.specs(cluster)
-        warnings = []
-        for item, listings in zip(stored.items, read, strict=True):
-            if not (item.snapshot and database_files.database_of(item.volume, specs)):
-                continue
-            services = (await self._cluster_volumes.read(cluster, [item.volume])).services if stored.on_swarm else ()
-            live = database_files.live_images(services)
-            saved = database_files.files_in_snapshot(item.volume, item.snapshot, listings.values(), specs, live)
-            for mismatch in await self._cluster_volumes.images.unreadable(cluster, saved):
-                if not request.any_version:
-                    raise RefusedError(database_files.refusal_of(mismatch, cluster, listings))
-                warnings.append(mismatch.text)
-        warning = "; ".join(filter(None, (*warnings, stored.transfer.warning)))
-        return replace(stored, transfer=replace(stored.transfer, warning=warning)), warnings
-
-    async def _policy(self, cluster: str, volume: str) -> BackupPolicy | None:
-        return (await self._cluster_volumes.pins.policies(cluster, await self._cluster_volumes.specs(cluster))).get(
-            volume
-        )
-
-    async def _listings(self, transfer: Transfer, request: TransferRequest, volume: str) -> _Listings:
-        """List a volume's snapshots in each repository that may have its last backup."""
-        cluster = transfer.cluster
-        policy = await self._policy(transfer.cluster, volume)
-        more = plans.repositories_with(request, policy, self.records.of(cluster, volume), self._jobs.repositories)
-        names = dict.fromkeys((transfer.repository, *more))
-        found = await asyncio.gather(*(self._snapshots(cluster, name, volume, transfer.target_id) for name in names))
-        return dict(zip(names, found, strict=True))
-
-    async def _measure(self, stored: StoredTransfer, node: str) -> Sequence[Space | JobFailure]:
-        transfer = stored.transfer
-        return await asyncio.gather(*(self._jobs.measure(transfer.cluster, node, name) for name in transfer.volumes))
-
-    async def _snapshots(self, cluster: str, repository: str, volume: str, node: str = "") -> Listing | JobFailure:
-        """List a volume's snapshots in one repository. One that does not exist yet has none."""
-        outcome = await self._jobs.listing(cluster, node, repository, restic.ListSnapshots(volume))
-        return Listing(()) if isinstance(outcome, JobFailure) and outcome.cause is Cause.NO_REPOSITORY else outcome
+    async def _policies(self, cluster: str) -> Mapping[str, BackupPolicy]:
+        return await self._cluster_volumes.pins.policies(cluster, await self._cluster_volumes.specs(cluster))
 
     # --- Starting and cancelling
 
@@ -239,9 +119,9 @@ class Transfers:
         if known := _repeated(request, self.records.document(cluster, request.volume)):
             return known
         try:
-            stored, plan = await self._prepare(request, cluster)
-            if plan.losses and not request.force:
-                raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --yes")
+            plan = await self._prepare(request, cluster)
+            plans.require_consent(plan.view.losses, is_given=request.force)
+            stored = plan.stored
             async with self._cluster_volumes.pins.lock(cluster):
                 await self.records.free_volumes(cluster, _volumes_of(stored.transfer), f"a {request.kind}")
                 if stored.transfer.is_of_old_copy:
@@ -289,9 +169,11 @@ class Transfers:
 
     async def _record(self, request: TransferRequest, cluster: str, state: TransferState, why: str) -> Transfer:
         """Store a transfer that has ended before its first step, for a due time that is missed, skipped or refused."""
-        policy = await self._policy(cluster, request.volume)
+        policy = (await self._policies(cluster)).get(request.volume)
         now_s = self._clock.wall_s()
-        bare = plans.bare_transfer(request, cluster, request.repository or (policy.to if policy else ""), now_s)
+        repository = request.repository or (policy.to if policy else "")
+        single = plans.volume_request(request, cluster, repository, policy, self.records.of(cluster, request.volume))
+        bare = plans.bare_transfer(single, now_s)
         ended = replace(bare, state=state, step=TransferStep.DONE, ended_s=now_s)
         if state is TransferState.FAILED:
             ended = replace(ended, error=why, failed_step=TransferStep.QUEUED)
@@ -329,15 +211,10 @@ class Transfers:
         if not transfer.is_active:
             raise RefusedError(f"{subject_of(transfer)} has ended already")
 
-        def cancelled(stored: StoredTransfer) -> StoredTransfer:
-            if stored.outcome and not stored.saves_aside:
-                return stored
-            if refusal := transitions.why_not_cancellable(stored):
-                raise RefusedError(f"it is too late to cancel {subject_of(transfer)}: {refusal}")
-            error = f"cancelled {attribution(who, why)}"
-            return transitions.failed(stored, error, self._clock.wall_s(), TransferState.CANCELLED)
-
-        stored = await self.records.change_transfer(transfer, cancelled)
+        error = f"cancelled {attribution(who, why)}"
+        stored = await self.records.change_transfer(
+            transfer, lambda now: transitions.cancelled(now, error, self._clock.wall_s())
+        )
         return stored.transfer if stored else transfer
 
     # --- Reading
@@ -381,7 +258,7 @@ class Transfers:
             plans.repository_for(
                 TransferRequest(TransferKind.RESTORE, volume, "", repository=repository), None, self._jobs.repositories
             )
-        policy = await self._policy(record.cluster, volume)
+        policy = (await self._policies(record.cluster)).get(volume)
         view = replace(view, policy=policy_text(policy, self._clock.wall_s()))
         names = [repository] if repository else self._likely_repositories((*view.transfers, record.last_good), policy)
         known = _known_snapshots(record)
@@ -389,7 +266,7 @@ class Transfers:
             return replace(view, snapshots=tuple(snapshot for snapshot in known if snapshot.repository in names))
         snapshots: list[SnapshotView] = []
         errors = []
-        found = await asyncio.gather(*(self._snapshots(record.cluster, name, volume) for name in names))
+        found = await asyncio.gather(*(list_snapshots(self._jobs, record.cluster, name, volume) for name in names))
         for name, listing in zip(names, found, strict=True):
             if isinstance(listing, JobFailure):
                 errors.append(f"cannot read repository {name}: {listing.message}")
@@ -410,29 +287,6 @@ class Transfers:
 
 def _volumes_of(transfer: Transfer) -> tuple[str, ...]:
     return (transfer.volume, *transfer.volumes)
-
-
-def _readable(listings: _Listings) -> dict[str, Listing]:
-    return {name: outcome for name, outcome in listings.items() if isinstance(outcome, Listing)}
-
-
-def _unread(request: TransferRequest, found: Sequence[_Listings]) -> Iterator[str]:
-    """The notes on the repositories that cannot be read.
-
-    Such a one may have the last backup, so it raises an error instead, unless `--from` names another.
-    """
-    failures = {
-        name: outcome for listings in found for name, outcome in listings.items() if isinstance(outcome, JobFailure)
-    }
-    for name, failure in failures.items():
-        error = f"cannot read repository {name}: {failure.message}"
-        if request.repository in ("", name):
-            if others := [other for other in _readable(found[0]) if other != name]:
-                error += f". To do without it, add --from {others[0]}"
-            if failure.cause in (Cause.UNREACHABLE, Cause.READ_FAILED, Cause.OTHER):
-                raise UnavailableError(error)
-            raise RefusedError(error)
-        yield error
 
 
 def _repeated(request: TransferRequest, document: StoredTransfers) -> Transfer | None:

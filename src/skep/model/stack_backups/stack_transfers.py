@@ -16,7 +16,7 @@ from skep.model.remarks import Remarked
 from skep.model.restic.restic import Cause
 from skep.model.stack_backups.shrunk_dumps import DumpSizes
 from skep.model.stack_backups.undone_jobs import JobMark, RestoredBackup
-from skep.model.volume_backups.transfers import StackVolumesRequest, TransferItem, TransferState
+from skep.model.volume_backups.transfers import TransferItem, TransferState, VolumesRequest
 
 
 class StackTransferKind(StrEnum):
@@ -422,7 +422,7 @@ class StoredStackTransfer:
     transfer: StackTransfer
     owner: str = ""
     request: StackTransferRequest | None = None
-    volumes: StackVolumesRequest | None = None
+    volumes: VolumesRequest | None = None
     steps: tuple[StoredStep, ...] = ()
     volume_bytes: tuple[tuple[str, int], ...] = ()
     mount_points: tuple[tuple[str, str], ...] = ()

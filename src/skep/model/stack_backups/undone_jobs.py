@@ -10,7 +10,7 @@ from dataclasses import dataclass
 class RestoredBackup:
     """The backup that a restore reads. Its data is of the wall time `set_s`.
 
-    owner: the owner ID of the restore.
+    owner: the owner ID of the stack's restore, or else that of the transfer of its volumes.
     images: as in `BackupSet`.
     is_partial: the restore leaves some of the stack's backed-up volumes as they are.
     """

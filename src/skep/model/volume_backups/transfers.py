@@ -396,11 +396,11 @@ class TransferItem:
     is_running: a backup copies it while its writers run.
     uploaded_bytes: what the finished passes of a backup have added to the repository, drafts included.
     aside: the volume that gets its old data in a swap. `is_aside` is set while its host is known to have that there.
+    target_id, target: the node that gets it. In a request, a name without an ID is only a preference.
+    is_new: that node has no such volume, and a restore creates it.
 
     The other fields are for the volumes of a stack:
 
-    target_id, target: the node that gets it. In a request, a name without an ID is only a preference.
-    is_new: that node has no such volume.
     is_dump: its data comes from a dump, by way of the volume `scratch` on that node, or else is loaded in place.
     has_fallback: its home is still in the Swarm, and the copy there is whole.
     source: its name in `snapshot`, if that is of another stack's set.
@@ -464,17 +464,19 @@ class TransferItem:
 
 
 @dataclass(frozen=True, slots=True)
-class StackVolumesRequest:
-    """A request for one transfer of a stack's volumes. Fields are as in `TransferRequest`.
+class VolumesRequest:
+    """A request for one transfer, with an item for each volume. Fields are as in `TransferRequest`.
 
+    stack: empty in the request for a single volume. Others may follow that one to a new node.
     set_id: the set whose parts a backup saves.
-    node: gets the volumes that have no node, or whose node takes no containers.
+    node: of a stack, it gets only the volumes that have no node, or whose node takes no containers.
     source_stack: the other stack whose set a restore reads, if any.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it fails, with a `Transfer.freeze_fault`.
     selected: the services to whose volumes a restore is limited, by their short names.
     awaits_dumps: it begins while the stack's dumps are written or loaded, and takes only drafts until that is done.
     defers_full_read: a backup leaves the weekly read of all files to another one.
     is_frequent: as in `StoredTransfer`.
+    original: the volume whose snapshot the one item gets, in a restore under another name.
     """
 
     kind: TransferKind
@@ -496,6 +498,8 @@ class StackVolumesRequest:
     awaits_dumps: bool = False
     defers_full_read: bool = False
     is_frequent: bool = False
+    original: str = ""
+    due_s: float = 0.0
 
     @property
     def items(self) -> tuple[TransferItem, ...]:
@@ -505,20 +509,6 @@ class StackVolumesRequest:
     def with_items(self, items: Iterable[TransferItem]) -> Self:
         """A copy that has these volumes instead."""
         return replace(self, cargo=tuple(items))
-
-
-@dataclass(frozen=True, slots=True)
-class StackVolumesPlan:
-    """The plan of a `StackVolumesRequest`, and its items with their nodes.
-
-    free_bytes: the space that stays free on each target, by its ID.
-    with_parents: the volumes of which a backup expects to read only the changes.
-    """
-
-    view: TransferPlanView
-    items: tuple[TransferItem, ...]
-    free_bytes: Mapping[str, int]
-    with_parents: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -711,6 +701,25 @@ class StoredTransfer:
     def target_of(self, item: TransferItem) -> tuple[str, str]:
         """The ID and name of the node that gets the volume. They are empty in a backup."""
         return (item.target_id, item.target) if item.target_id else (self.transfer.target_id, self.transfer.target)
+
+
+@dataclass(frozen=True, slots=True)
+class VolumesPlan:
+    """The plan of a `VolumesRequest`, and the first state of its transfer.
+
+    items: the request's items with their nodes. Unlike the transfer of a backup, they include the dumped volumes.
+    free_bytes: the space that stays free on each target, by its ID.
+    """
+
+    stored: StoredTransfer
+    view: TransferPlanView
+    items: tuple[TransferItem, ...]
+    free_bytes: Mapping[str, int]
+
+    @property
+    def with_parents(self) -> tuple[str, ...]:
+        """The volumes of which a backup expects to read only the changes."""
+        return tuple(item.volume for item in self.stored.items if item.may_use_parent)
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from skep.model.formats.durations import duration_text
 from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer, StoredStackTransfer
 from skep.model.volume_backups.transfers import StoredTransfer, TransferKind, TransferState, TransferStep
 from skep.planner.explain.object_problems import listing
-from skep.planner.volume_backups.stack_volumes import READ_BYTES_PER_S
+from skep.planner.volume_backups.stop_estimates import READ_BYTES_PER_S
 
 QUICK_S = 60.0
 """With `before_release: auto`, a release takes the files only if they should take less than this."""

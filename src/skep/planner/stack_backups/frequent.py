@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable
 
 from skep.model.formats.durations import duration_text
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
-from skep.model.volume_backups.transfers import StackVolumesPlan, StoredTransfer, TransferState, TransferStep
+from skep.model.volume_backups.transfers import StoredTransfer, TransferState, TransferStep, VolumesPlan
 from skep.planner.stack_backups.dumps_only import why_stopping
 from skep.planner.volume_backups.long_freezes import cause_text, remedy_text
 
@@ -58,7 +58,7 @@ def why_blocked(files: StoredTransfer, now_s: float) -> str:
     return ""
 
 
-def why_without_files(plan: StackVolumesPlan, earlier: Iterable[StoredTransfer], now_s: float) -> str:
+def why_without_files(plan: VolumesPlan, earlier: Iterable[StoredTransfer], now_s: float) -> str:
     """Why a frequent backup leaves the planned files out, or "". `earlier` are the transfers of the stack's files.
 
     A stack without a dump tries each freeze, because it would save nothing at all in a pause.

@@ -30,7 +30,7 @@ from skep.model.stack_backups.stack_transfers import (
     StackTransferRequest,
     StoredStackTransfer,
 )
-from skep.model.volume_backups.transfers import StackVolumesRequest, TransferItem, TransferKind, TransferPlanView
+from skep.model.volume_backups.transfers import TransferItem, TransferKind, TransferPlanView, VolumesRequest
 from skep.planner.explain.object_problems import listing
 from skep.planner.stack_backups.app_requests import next_image
 from skep.planner.stack_backups.choice import sets_of
@@ -40,11 +40,13 @@ from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stack_backups.recipes import load_refusal
 from skep.planner.stack_backups.reports import describe_step, space_text
 from skep.planner.stack_backups.steps import BACKUP, DRILL, proof_of, unloaded_dumps
+from skep.planner.volume_backups import plans as volume_plans
 from skep.planner.volume_backups.database_files import file_notes
 from skep.planner.volume_backups.host_folders import undecided_folders
 from skep.planner.volume_backups.members import CoveredStack
-from skep.planner.volume_backups.plans import LATE_WRITES, why_closed
+from skep.planner.volume_backups.plan_views import LATE_WRITES
 from skep.planner.volume_backups.reports import ID_SHOWN
+from skep.planner.volume_backups.routes import why_closed
 from skep.planner.volume_backups.swaps import HEADROOM
 from skep.planner.volumes.pins import linked, unmet_constraints
 from skep.planner.volumes.sites import site_of
@@ -87,14 +89,12 @@ def with_set(stored: StoredStackTransfer, backup: BackupSet, warnings: Sequence[
     return replace(stored, transfer=replace(transfer, dumps_only=backup.dumps_only), older_advice=advice)
 
 
-def volumes_request(
-    stored: StoredStackTransfer, stack: CoveredStack, items: Sequence[TransferItem]
-) -> StackVolumesRequest:
+def volumes_request(stored: StoredStackTransfer, stack: CoveredStack, items: Sequence[TransferItem]) -> VolumesRequest:
     """The request for the transfer of the real volumes. A drill starts none, and only keeps its items there."""
     transfer = stored.transfer
     request = stored.request
     assert request is not None
-    return StackVolumesRequest(
+    return VolumesRequest(
         TransferKind.BACKUP if transfer.kind is BACKUP else TransferKind.RESTORE,
         transfer.stack,
         transfer.cluster,
@@ -587,6 +587,5 @@ def plan_view(
 def require_consent(stored: StoredStackTransfer, plan: StackTransferPlanView) -> None:
     """Raise RefusedError if the plan may cost data, unless the request has `force` or is a rebuild's."""
     has_consent = stored.is_rebuild or (stored.request is not None and stored.request.force)
-    if plan.losses and not has_consent:
-        way = f"run `skep stack backup {plan.stack} --yes`" if plan.kind is BACKUP else "use --yes"
-        raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, {way}")
+    way = f"run `skep stack backup {plan.stack} --yes`" if plan.kind is BACKUP else "use --yes"
+    volume_plans.require_consent(plan.losses, is_given=has_consent, way=way)

@@ -25,7 +25,7 @@ from skep.planner.volume_backups.dependency_order import graph_of, stopped_for
 from skep.planner.volume_backups.freezes import NO_IMPLIED_STOP
 from skep.planner.volume_backups.members import Member, Membership, members_of, services_of
 from skep.planner.volume_backups.policy_checks import ClusterFacts, due_text, kept_text, repository_fault
-from skep.planner.volume_backups.stack_volumes import stop_notes
+from skep.planner.volume_backups.stop_estimates import stop_notes
 
 _PATH = "x-skep.backup"
 

@@ -17,9 +17,12 @@ from dataclasses import dataclass, replace
 from skep.model.docker.engine import Task
 from skep.model.docker.images import same_image
 from skep.model.runs.runs import Run, RunState
+from skep.model.stack_backups.stack_transfers import StoredStackTransfers
 from skep.model.stack_backups.undone_jobs import JobMark, ReplacedData, RestoredBackup
-from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferKind
+from skep.model.volume_backups.transfers import OldCopy, StoredTransfer, TransferItem, TransferKind
 from skep.planner.stack_backups.records import KEPT
+from skep.planner.volume_backups.orders import owner_of
+from skep.planner.volume_backups.plans import transfer_id
 
 ROLLED_BACK_JOB = "belongs to a release that was rolled back, and would repeat that release's changes to the data"
 
@@ -31,10 +34,11 @@ _STARTED = frozenset({"running", "complete", "failed"})
 class JobFacts:
     """A one-shot job of a stack, by its full name.
 
-    volumes: those that it mounts. databases: the volumes of its stack's dumped services.
+    volumes: those that it mounts. databases: the volumes of its stack's databases.
     has_completed: its ledger says so. That outlives its `tasks`.
     changed_s: the wall time of the last deploy that may have run it.
     runs: those that users have started with its own command.
+    images: the wall time and the image of each kept revision, newest first.
     """
 
     name: str
@@ -45,6 +49,7 @@ class JobFacts:
     changed_s: float = 0.0
     tasks: Sequence[Task] = ()
     runs: Sequence[Run] = ()
+    images: Sequence[tuple[float, str]] = ()
 
     @property
     def task_s(self) -> float:
@@ -60,6 +65,51 @@ class JobFacts:
 
 
 # --- Restores
+
+
+def data_time_s(item: TransferItem, restores: Iterable[StoredTransfer], old_copies: Iterable[OldCopy]) -> float:
+    """The wall time of the data that a restore gives a volume, or 0 if it gets none.
+
+    Replaced data and old copies are saved later than their services have left them.
+    """
+    if not item.snapshot:
+        return 0.0
+    replaced = (other.halted_s for other in restores if any(own.saved == item.snapshot for own in other.items))
+    left = (copy.since_s for copy in old_copies if copy.snapshot == item.snapshot)
+    return next(filter(None, (*replaced, *left)), item.snapshot_s)
+
+
+def of_volumes(
+    restore: StoredTransfer,
+    times_s: Mapping[str, float],
+    jobs: Sequence[JobFacts],
+    marks: Sequence[JobMark],
+    *,
+    is_partial: bool,
+) -> RestoredBackup:
+    """The backup of a stack whose volumes get the data of `times_s`, without a set that names the images of its jobs.
+
+    The time of its databases counts, if any is among them. A job had the image of its last revision until then,
+    unless one of the stack's `marks` had undone it.
+    """
+    databases = {volume for job in jobs for volume in job.databases}
+    set_s = min((times_s[volume] for volume in databases.intersection(times_s)), default=max(times_s.values()))
+    images = {job.name: image for job in jobs for when_s, image in reversed(job.images) if when_s <= set_s}
+    images |= undone_images([mark for mark in marks if mark.restored_s <= set_s])
+    known = tuple((job, image) for job, image in images.items() if image)
+    return RestoredBackup(owner_of(restore), restore.transfer.cluster, set_s, known, is_partial)
+
+
+def with_expected(document: StoredStackTransfers, backup: RestoredBackup) -> StoredStackTransfers:
+    """Add the backup of a restore that is yet to count, unless the document has it."""
+    is_known = any(other.owner == backup.owner for other in document.unmarked)
+    return document if is_known else replace(document, unmarked=(*document.unmarked, backup))
+
+
+def restore_of(stack: str, backup: RestoredBackup, restores: Iterable[StoredTransfer]) -> StoredTransfer | None:
+    """The transfer that fills volumes from the stack's backup, if it has been stored and is still kept."""
+    id = transfer_id(stack, backup.owner)
+    return next((stored for stored in restores if stored.transfer.id == id or owner_of(stored) == backup.owner), None)
 
 
 def undoes(backup: RestoredBackup, filled: Collection[str], job: JobFacts, marks: Sequence[JobMark]) -> bool:
@@ -112,7 +162,7 @@ def after_restore(
         image=dict(backup.images).get(job.name, ""),
         restored_s=restored_s,
         task_s=job.task_s or restored_s,
-        replaced=tuple(map(_replaced_by, worked_on or restore.items)),
+        replaced=tuple(_replaced_by(restore, item) for item in worked_on or restore.items),
     )
     return [mark, *marks][:KEPT]
 
@@ -129,8 +179,8 @@ def with_saved_data(marks: Sequence[JobMark], restores: Iterable[StoredTransfer]
     return [replace(mark, replaced=tuple(completed(mark, data) for data in mark.replaced)) for mark in marks]
 
 
-def _replaced_by(item: TransferItem) -> ReplacedData:
-    has_changed_node = item.home_id not in ("", item.target_id)
+def _replaced_by(restore: StoredTransfer, item: TransferItem) -> ReplacedData:
+    has_changed_node = item.home_id not in ("", restore.target_of(item)[0])
     return (
         ReplacedData(item.volume, home_id=item.home_id) if has_changed_node else ReplacedData(item.volume, item.saved)
     )
@@ -156,7 +206,9 @@ def after_undos(
     """A job's marks without those of a restore that was reverted, and of all later ones.
 
     By volume, `fills` has the last transfer that has filled it, and `homes` the ID of the node that its pin names.
+    An undo that has a mark of its own drops none, so that it can be undone in turn.
     """
+    marking = {mark.transfer_id for mark in marks}
 
     def is_back(mark: JobMark, data: ReplacedData) -> bool:
         fill = fills.get(data.volume)
@@ -164,8 +216,8 @@ def after_undos(
             return False
         if fill.transfer.id == mark.transfer_id:  # a later move may have taken the restored data to the old node
             return homes.get(data.volume) == data.home_id
-        is_restore = fill.transfer.kind is TransferKind.RESTORE
-        return is_restore and bool(data.saved) and fill.item_of(data.volume).snapshot == data.saved
+        is_unmarked_restore = fill.transfer.kind is TransferKind.RESTORE and fill.transfer.id not in marking
+        return is_unmarked_restore and bool(data.saved) and fill.item_of(data.volume).snapshot == data.saved
 
     taken_back = (index for index, mark in enumerate(marks) if all(is_back(mark, data) for data in mark.replaced))
     return marks[max(taken_back, default=-1) + 1 :]

@@ -24,7 +24,9 @@ a *batch* is one job with several orders.
 Read `steps.py` first: it is the state machine. `safeguards.py` has its checks, and `observation.py` its inputs.
 `job_steps.py` decides the steps that run restic, and `transitions.py` leads from step to step and onto the way back.
 
-- `plans.py` and `stack_volumes.py` turn a request into a transfer, or refuse it. `targets.py` finds a move's node.
+- `plans.py` turns a request into a transfer, or refuses it. `routes.py` gives the volumes their nodes, `snapshots.py`
+  chooses what a single volume gets, and `plan_views.py` and `stop_estimates.py` word the plan.
+- `targets.py` finds a node for the volumes of a drain.
 - `orders.py` describes the work of a step, and `batches.py` puts it into jobs.
 - `dependency_order.py` orders a stack's stop, and `reports.py` has users' texts.
 - `old_copies.py` plans the backup of a copy that its services have left, and reports those that need one.

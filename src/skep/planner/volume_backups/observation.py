@@ -26,6 +26,7 @@ class VolumeUser:
     is_starting: it has a container that is not healthy yet.
     has_given_up: its tasks have ended for good. It gets no stop and no start, since it may be a job that has failed.
     has_domain: it serves visitors.
+    stack: the stack of its workload, if any.
     """
 
     name: str
@@ -40,6 +41,7 @@ class VolumeUser:
     is_starting: bool = False
     has_given_up: bool = False
     has_domain: bool = False
+    stack: str = ""
 
     @property
     def may_run(self) -> bool:

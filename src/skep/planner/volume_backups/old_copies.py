@@ -28,10 +28,10 @@ from skep.model.volume_backups.transfers import (
 from skep.model.volumes.volumes import volumes_on
 from skep.planner.volume_backups import swaps
 from skep.planner.volume_backups.database_files import database_of
-from skep.planner.volume_backups.plans import why_closed
 from skep.planner.volume_backups.problems import VOLUME
 from skep.planner.volume_backups.records import old_copies_by_node, with_present_id, without_old_copy
 from skep.planner.volume_backups.reports import describe_step
+from skep.planner.volume_backups.routes import why_closed
 from skep.planner.volumes.changes import VolumeSurvey, is_live_copy
 from skep.planner.volumes.databases import server_volumes
 from skep.planner.volumes.pins import VolumePresence

@@ -184,7 +184,7 @@ def _begin_stop(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     observed = observation_of(facts)
     is_restore = stored.transfer.kind is TransferKind.RESTORE
     # The start after the stop would finish or repeat a release.
-    if not is_restore and (releasing := names_of(user for user in observed.users if user.is_releasing)):
+    if releasing := names_of(user for user in observed.users if user.is_releasing):
         return Wait(f"waiting until the release of {releasing} has succeeded or is rolled back", WAIT_S)
     if conflict := safeguards.repository_conflict(stored, facts.others, facts.being_created):
         return Wait(conflict)

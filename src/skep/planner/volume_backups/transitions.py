@@ -7,6 +7,7 @@ import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.model.errors import RefusedError
 from skep.model.formats.durations import duration_text
 from skep.model.restic.restic import Cause, JobState
 from skep.model.volume_backups.freezes import FreezeReport
@@ -24,7 +25,7 @@ from skep.planner.volume_backups import batches, dependency_order, freezes, safe
 from skep.planner.volume_backups.observation import (
     TransferObservation,
 )
-from skep.planner.volume_backups.reports import describe_step
+from skep.planner.volume_backups.reports import describe_step, subject_of
 from skep.planner.volume_backups.safeguards import writes_live_copy
 
 STALL_S = 600.0
@@ -292,11 +293,24 @@ def expired(stored: StoredTransfer, now_s: float) -> StoredTransfer:
     return failed(stored, f"the stop reached its deadline of {limit} while {stored.transfer.message}", now_s)
 
 
+def cancelled(stored: StoredTransfer, error: str, now_s: float) -> StoredTransfer:
+    """Have a transfer take its way back, unless it has begun or ended that. Raises RefusedError if it is too late.
+
+    After a swap, this ends only the save of the old data.
+    """
+    if not stored.transfer.is_active or (stored.outcome and not stored.saves_aside):
+        return stored
+    if why := why_not_cancellable(stored):
+        raise RefusedError(f"it is too late to cancel {subject_of(stored.transfer)}: {why}")
+    return failed(stored, error, now_s, TransferState.CANCELLED)
+
+
 def why_not_cancellable(stored: StoredTransfer) -> str:
     """Why it is too late to cancel an active transfer, or ""."""
     transfer = stored.transfer
     if transfer.kind is TransferKind.BACKUP:
-        return "its snapshot is confirmed" if transfer.step in (TransferStep.TIDY, TransferStep.DONE) else ""
+        is_confirmed = not transfer.stack and transfer.step in (TransferStep.TIDY, TransferStep.DONE)
+        return "its snapshot is confirmed" if is_confirmed else ""
     if stored.saves_aside:  # the cancel ends only the save
         return ""
     has_reached_pin = transfer.step is TransferStep.PIN or TransferStep.PIN not in stored.steps

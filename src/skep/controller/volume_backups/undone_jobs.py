@@ -1,12 +1,15 @@
 """Tracks the one-shot jobs that restores have undone. `planner/stack_backups/undone_jobs.py` has the rules.
 
-A restore stores its backup's images when it begins. Each reader works out the marks from these and from the stored
-transfers, runs and ledgers, so no deploy or backup can come between a restore and its marks. The stack's reconciler
-stores the result, because those records expire. Nothing here calls an engine.
+Before a restore stops anything, each stack that mounts its volumes has stored the time and the images of the data that
+it gets. Each reader works out the marks from these and from the stored transfers, runs and ledgers, so no deploy or
+backup can come between a restore and its marks. The stack's reconciler stores the result, because those records expire.
+Nothing here calls an engine.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import takewhile
 
 from skep.controller.loop.observations import Observations
@@ -23,10 +26,12 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack_backups.stack_transfers import StoredStackTransfers
 from skep.model.stack_backups.undone_jobs import JobMark, RestoredBackup
 from skep.model.stacks.service_roles import is_one_shot
+from skep.model.volume_backups.transfers import StoredTransfer, TransferKind
+from skep.model.volumes.volumes import kept_volumes
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stack_backups import undone_jobs as rules
 from skep.planner.stack_backups.undone_jobs import JobFacts
-from skep.planner.volume_backups.stack_volumes import transfer_id
+from skep.planner.volumes.databases import server_volumes
 from skep.ports import Clock
 from skep.store.documents import SpecDocument, readable, spec_of
 
@@ -58,6 +63,50 @@ class UndoneJobs:
         notes = [rules.undone_note([job.name], rolled_back) for job in undone]
         return [*notes, *filter(None, (rules.older_files_note(job, times_s) for job in jobs if job not in undone))]
 
+    async def notes_on(self, restore: StoredTransfer) -> list[str]:
+        """The `notes` for the plan of a transfer, for each stack but its own."""
+        times_s = self._data_times(restore)
+        backups = await self._backups_of(restore)
+        return [note for stack, backup in backups.items() for note in await self.notes(stack, backup, times_s)]
+
+    async def expect(self, transfer: StoredTransfer) -> None:
+        """Store what a transfer brings back, if it is a restore. This can be repeated until its stop.
+
+        The restore of a stack has done so for that stack already, from its set.
+        """
+        for stack, backup in (await self._backups_of(transfer)).items():
+            await self.records.change(stack, partial(rules.with_expected, backup=backup))
+
+    async def _backups_of(self, restore: StoredTransfer) -> dict[str, RestoredBackup]:
+        """The data that a restore brings to each stack with jobs, apart from the stack whose set it reads."""
+        transfer = restore.transfer
+        if transfer.kind is not TransferKind.RESTORE or not restore.on_swarm:
+            return {}
+        written = defaultdict[str, set[str]](set)
+        for spec in await self.pins.declared(transfer.cluster):
+            if spec.stack and spec.stack.stack != transfer.stack:
+                written[spec.stack.stack].update(kept_volumes(spec, written=True))
+        times_s = self._data_times(restore)
+        backups = {}
+        for stack, volumes in written.items():
+            own_times_s = {volume: time_s for volume, time_s in times_s.items() if volume in volumes}
+            if not own_times_s:
+                continue
+            marks = (await self._reviewed(self.records.document(stack))).job_marks
+            if jobs := await self._jobs(stack, {mark.job for mark in marks}):
+                is_partial = not volumes.issubset(times_s)
+                backups[stack] = rules.of_volumes(restore, own_times_s, jobs, marks, is_partial=is_partial)
+        return backups
+
+    def _data_times(self, restore: StoredTransfer) -> dict[str, float]:
+        records = self.pins.transfers
+        cluster = restore.transfer.cluster
+        earlier = records.restores(cluster)
+        return {
+            item.volume: rules.data_time_s(item, earlier, records.document(cluster, item.volume).old_copies)
+            for item in restore.items
+        }
+
     async def store(self, stack: str) -> None:
         """Store the stack's marks as they are now. If its document has just changed, that wakes the caller again."""
         before = self.records.document(stack)
@@ -76,16 +125,14 @@ class UndoneJobs:
         if not (document.job_marks or document.unmarked):
             return document
         jobs = await self._jobs(document.stack, {mark.job for mark in document.job_marks})
-        clusters = {mark.cluster for mark in document.job_marks}
-        restores = [stored for cluster in clusters for stored in self.pins.transfers.of_stack(cluster, document.stack)]
+        clusters = {mark.cluster for mark in document.job_marks} | {backup.cluster for backup in document.unmarked}
+        restores = [stored for cluster in clusters for stored in self.pins.transfers.restores(cluster)]
         known = rules.with_saved_data(document.job_marks, restores)
-        marks = {job.name: await self._lasting(job, _marks_of(job, known)) for job in jobs}
+        marks = {job.name: rules.after_runs(_marks_of(job, known), job) for job in jobs}
         active = {stored.owner for stored in document.transfers if stored.transfer.is_active}
         unmarked = []
         for backup in document.unmarked:
-            id = transfer_id(document.stack, backup.owner)
-            transfers = self.pins.transfers.of_stack(backup.cluster, document.stack)
-            restore = next((stored for stored in transfers if stored.transfer.id == id), None)
+            restore = rules.restore_of(document.stack, backup, restores)
             if restore and rules.has_filled(restore):
                 now_s = self.clock.wall_s()
                 marks = {job.name: rules.after_restore(marks[job.name], job, backup, restore, now_s) for job in jobs}
@@ -93,12 +140,12 @@ class UndoneJobs:
                 unmarked.append(backup)
         # A job that was freed may be adopted again, without a run.
         of_absent = [mark for mark in document.job_marks if mark.job not in marks]
-        of_present = [mark for own in marks.values() for mark in own]
+        of_present = [mark for own in marks.values() for mark in await self._lasting(own)]
         return replace(document, job_marks=(*of_present, *of_absent), unmarked=tuple(unmarked))
 
-    async def _lasting(self, job: JobFacts, marks: Sequence[JobMark]) -> Sequence[JobMark]:
-        """The job's marks that no run or undo has ended."""
-        if not (marks := rules.after_runs(marks, job)):
+    async def _lasting(self, marks: Sequence[JobMark]) -> Sequence[JobMark]:
+        """Those of a job's marks that no undo has ended."""
+        if not marks:
             return ()
         cluster = marks[0].cluster
         if self.pins.transfers.holder(cluster, (data.volume for mark in marks for data in mark.replaced)):
@@ -115,8 +162,7 @@ class UndoneJobs:
         known = {*marked, *await self._awaited(stack)}
         owned = (await OwnedWorkloads(self.catalog).of(stack)).values()
         workloads = [(workload, _spec(workload)) for workload in owned if not (workload.removed or workload.fault)]
-        options = (origin_of(spec).options for _, spec in workloads)
-        databases = frozenset(own.dump_of for own in options if own.is_dumped)
+        databases = _databases([spec for _, spec in workloads])
         jobs = []
         for workload, spec in workloads:
             origin = origin_of(spec)
@@ -145,7 +191,15 @@ class UndoneJobs:
             changed_s=_changed_s(workload),
             tasks=seen.actuator.tasks if seen and isinstance(seen.actuator, ServiceActuator) else (),
             runs=runs.history.of_job if runs else (),
+            images=_images(workload),
         )
+
+
+def _databases(specs: Sequence[WorkloadSpec]) -> frozenset[str]:
+    """The volumes of a stack's dumped services, or else those of its database servers."""
+    options = (origin_of(spec).options for spec in specs)
+    dumped = frozenset(own.dump_of for own in options if own.is_dumped)
+    return dumped or frozenset(volume for spec in specs for volume in server_volumes(spec))
 
 
 def _marks_of(job: JobFacts, marks: Sequence[JobMark]) -> list[JobMark]:
@@ -156,6 +210,12 @@ def _spec(workload: SpecDocument) -> WorkloadSpec:
     spec = spec_of(workload.spec)
     assert isinstance(spec, WorkloadSpec)
     return spec
+
+
+def _images(workload: SpecDocument) -> tuple[tuple[float, str], ...]:
+    """The wall time and the image of each kept revision, newest first."""
+    specs = ((revision, spec_of(revision.spec)) for revision in readable(workload.history))
+    return tuple((revision.when_s, unaliased(spec.image)) for revision, spec in specs if isinstance(spec, WorkloadSpec))
 
 
 def _changed_s(workload: SpecDocument) -> float:
