@@ -62,7 +62,7 @@ def test_a_pull_of_a_moved_tag_is_blocked(roads: Roads, major: int, is_held: boo
 
 
 def test_a_pull_of_an_unknown_version_warns(roads: Roads, capsys: pytest.CaptureFixture[str]) -> None:
-    start_latest(roads, 18)
+    start_latest(roads, 19)
     roads.site.world.registry[LATEST] = "sha256:" + "f" * 64
     pull(roads)
     assert warnings(capsys.readouterr().out, MOVING)

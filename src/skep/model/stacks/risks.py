@@ -50,7 +50,7 @@ class RiskKind(Enum):
     MOUNT_LOST = auto()
     """A service no longer has any other volume or host path where it had it."""
     DATABASE_VERSION = auto()
-    """A database gets a major version that cannot read its files."""
+    """A database gets a major version that cannot read its files, or a series that skep does not know."""
     IDLE_DATABASE_VERSION = auto()
     """The same for a database that is stopped, has never come up, or is disposable."""
     DATABASE_VERSION_UNKNOWN = auto()

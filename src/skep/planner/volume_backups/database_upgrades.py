@@ -1,11 +1,12 @@
 """Finds the deploys that give a database a version that cannot read its files.
 
-A restore needs proof that the files are readable (`database_files.py`). A deploy is a risk only with proof that they
-are not: MariaDB, MySQL and MongoDB convert the files of their predecessors.
+A restore needs proof that the files are readable (`database_files.py`). A deploy is a risk with proof that they are
+not: MariaDB, MySQL and MongoDB convert the files of their predecessors. The last two read only certain series, so a
+step to a series that their table lacks is a risk too.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.model.builds.builds import UNBUILT, is_build, readable
@@ -24,35 +25,67 @@ class UpgradeRules:
     """The upgrades that one server allows. All fields are required, so a new server never inherits another's rules.
 
     reads_older: it converts the files of an older major version.
-    steps: the versions that such an upgrade must not skip.
-    moving_tags: tags that do not tell their major version, and the least one that they have had since September 2025.
+    series: each known series, with the older ones whose files it reads. Empty if `reads_older` holds for all.
+    moving_tags: patterns of tags that do not tell their major version, each with the least one that it can have.
     """
 
     title: str
     reads_older: bool
-    steps: tuple[_Version, ...]
-    moving_tags: tuple[re.Pattern[str], _Version] | None
+    series: Mapping[_Version, Sequence[_Version]]
+    moving_tags: Mapping[str, _Version]
+
+
+def _lineages(*lineages: str) -> dict[_Version, list[_Version]]:
+    """The `series` of a server, from lists in which each series reads the files of all before it."""
+    reads: dict[_Version, list[_Version]] = {}
+    for lineage in lineages:
+        series = [_numbers(name) for name in lineage.split()]
+        for index, one in enumerate(series):
+            reads.setdefault(one, []).extend(series[:index])
+    return reads
+
+
+def _numbers(version: str) -> _Version:
+    return tuple(map(int, version.split(".")))
 
 
 UPGRADE_RULES: Mapping[Server, UpgradeRules] = {
     "postgres": UpgradeRules(
         title="PostgreSQL",
         reads_older=False,
-        steps=(),
-        moving_tags=(re.compile(r"latest|alpine(3\.2[1-9])?|bookworm|trixie"), (18,)),
+        series={},
+        moving_tags={r"latest|alpine": (19,), r"alpine3\.2[1-9]|bookworm|trixie": (18,)},
     ),
-    "mariadb": UpgradeRules(title="MariaDB", reads_older=True, steps=(), moving_tags=None),
+    "mariadb": UpgradeRules(title="MariaDB", reads_older=True, series={}, moving_tags={}),
     "mysql": UpgradeRules(
         title="MySQL",
         reads_older=True,
-        steps=((5, 7), (8, 0), (8, 4)),
-        moving_tags=(re.compile(r"latest|lts|oracle|8(-oracle)?"), (8, 4)),
+        series=_lineages(
+            "5.5 5.6",
+            "5.6 5.7",
+            "5.7 8.0",
+            "8.0 8.1 8.2 8.3 8.4",
+            "8.4 9.0 9.1 9.2 9.3 9.4 9.5 9.6 9.7",
+            "9.7 26.7 26.10",
+        ),
+        moving_tags={r"latest|oracle|(lts|9)(-oracle)?": (9, 7), r"8(-oracle)?": (8, 4)},
     ),
     "mongo": UpgradeRules(
         title="MongoDB",
         reads_older=True,
-        steps=((3, 6), (4, 0), (4, 2), (4, 4), (5,), (6,), (7,), (8,)),
-        moving_tags=None,
+        series=_lineages(
+            "3.4 3.6",
+            "3.6 4.0",
+            "4.0 4.2",
+            "4.2 4.4",
+            "4.4 5.0",
+            "5.0 6.0",
+            "6.0 7.0",
+            "7.0 8.0",
+            "8.0 8.2 8.3",
+            "8.0 8.3 9.0",
+        ),
+        moving_tags={},
     ),
 }
 
@@ -95,7 +128,19 @@ def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec, image: 
     writer = old.proven or old.declared
     is_pulled_anew = can_move(image.reference) and image.tag != writer.tag  # a node's copy may be outdated
     reader = image.tag if is_pulled_anew and cannot_read(image.tag, writer.name) else image.name
-    if not cannot_read(reader, writer.name):
+    files = f"the files of {_version_text(writer.name)} in volume {volume}"
+    is_untold = (is_pulled_anew or not image.twin) and image.tag not in (writer.tag, old.declared.tag)
+    if cannot_read(reader, writer.name):
+        text = f"{new.name} would start empty or not at all, because {_title(reader)} cannot read {files}"
+        remedy = "Take a dump and stop the service before this deploy, and restore that dump before you start it again"
+    elif is_unknown_series(reader, writer.name):
+        text = f"{new.name} may start empty or not at all: skep does not know whether {_title(reader)} reads {files}"
+        remedy = "Look that up in its release notes, and take a backup first"
+    elif is_untold and hides_series(image.tag, writer.name):
+        reader = image.tag
+        text = f"{new.name} may start empty or not at all: {image.tag} may be a series that cannot read {files}"
+        remedy = f"Give {new.name} a tag with its series, such as {_version_text(writer.name)}"
+    else:
         yield from _unknown_version_risks(volume, new, image, writer)
         return
     if any(_title(deployed.name) == _title(reader) for deployed in (old.declared, old.live) if _version(deployed.name)):
@@ -103,14 +148,8 @@ def version_risks(volume: str, old: DeployedDatabase, new: WorkloadSpec, image: 
     is_scaled_down = new.mode == "replicated" and not (old.spec.count or new.count)
     is_disposable = any(mount.disposable for mount in new.mounts if mount.source == volume)
     is_idle = old.is_stopped or is_scaled_down or is_disposable or not old.proven
-    yield Risk(
-        RiskKind.IDLE_DATABASE_VERSION if is_idle else RiskKind.DATABASE_VERSION,
-        f"{new.name} would start empty or not at all, because {_title(reader)} cannot read the files of "
-        f"{_version_text(writer.name)} in volume {volume}",
-        _image_path(new),
-        names=(volume,),
-        remedy="Take a dump and stop the service before this deploy, and restore that dump before you start it again",
-    )
+    kind = RiskKind.IDLE_DATABASE_VERSION if is_idle else RiskKind.DATABASE_VERSION
+    yield Risk(kind, text, _image_path(new), names=(volume,), remedy=remedy)
 
 
 def _unknown_version_risks(
@@ -156,32 +195,55 @@ def _image_path(spec: WorkloadSpec) -> str:
 
 def cannot_read(reader: str, writer: str) -> bool:
     """Whether the tags show that the server in the image `reader` cannot read the files of the image `writer`."""
-    server = server_in(reader)
-    if not server or server != server_in(writer) or is_build(reader) or is_build(writer):
-        return False
+    rules = _shared_rules(reader, writer)
     old = _version(writer)
+    if rules is None or not old:
+        return False
     if _is_before(_version(reader), old):
         return True
-    new = _least_version(reader)
-    rules = UPGRADE_RULES[server]
-    if not rules.reads_older:
-        return _is_before(old, new)
-    return any(_is_before(old, step) and _is_before(step, new) for step in rules.steps)
+    least = _least_version(reader)
+    if not _is_before(old, least):
+        return False
+    if not rules.series:
+        return not rules.reads_older
+    possible = [series for series in rules.series if _may_be(series, _version(reader)) and series >= least]
+    return bool(possible) and not any(_may_be(read, old) for series in possible for read in rules.series[series])
+
+
+def is_unknown_series(reader: str, writer: str) -> bool:
+    """Whether the image `reader` has another series than `writer`, and one that the table of its server lacks."""
+    rules = _shared_rules(reader, writer)
+    new = _version(reader)
+    if rules is None or not rules.series or _may_be(new, _version(writer)):
+        return False
+    return not any(_may_be(series, new) for series in rules.series)
+
+
+def hides_series(reader: str, writer: str) -> bool:
+    """Whether the step leads from a named series of a server with a table to a tag without one, such as `lts`."""
+    rules = _shared_rules(reader, writer)
+    return bool(rules and rules.series and _version(writer) and not _version(reader))
+
+
+def _shared_rules(reader: str, writer: str) -> UpgradeRules | None:
+    """The rules of the server that the names of both images show, if there is one."""
+    server = server_in(reader)
+    is_shared = server and server == server_in(writer) and not (is_build(reader) or is_build(writer))
+    return UPGRADE_RULES[server] if is_shared else None
 
 
 def _least_version(image: str) -> _Version:
-    """The oldest version that a pull of a server's image can give today."""
-    if (moving := UPGRADE_RULES[server_in(image)].moving_tags) and "@" not in image:
-        tags, version = moving
-        if tags.fullmatch(tag_of(image)):
-            return version
-    return _version(image)
+    """The oldest version that a pull of a server's image can give."""
+    moving = {} if "@" in image else UPGRADE_RULES[server_in(image)].moving_tags
+    return next((least for tags, least in moving.items() if re.fullmatch(tags, tag_of(image))), _version(image))
 
 
 def _version(image: str) -> _Version:
-    """As much of the major version as the tag tells: `mariadb:11` gives one number of two, and `latest` none."""
+    """As much of the series as the tag tells: `mariadb:11` gives one number of two, and `latest` none."""
+    if server_in(image) == "mongo" and (series := re.match(r"[0-9]+\.[0-9]+", tag_of(image))):
+        return _numbers(series[0])
     if major := major_of(image):
-        return tuple(map(int, major.split(".")))
+        return _numbers(major)
     first = re.match(r"[0-9]{1,2}(?=-|$)", tag_of(image))
     return (int(first[0]),) if first else ()
 
@@ -189,6 +251,11 @@ def _version(image: str) -> _Version:
 def _is_before(one: _Version, other: _Version) -> bool:
     """Compare two versions as far as both are known."""
     return one[: len(other)] < other[: len(one)]
+
+
+def _may_be(one: _Version, other: _Version) -> bool:
+    """Whether two versions are the same as far as both are known."""
+    return one[: len(other)] == other[: len(one)]
 
 
 def _version_text(image: str) -> str:
