@@ -207,6 +207,29 @@ def test_old_data_stays_on_its_disk_until_it_is_read_back(fault: str) -> None:
     run(test)
 
 
+def test_two_unsaved_copies_of_a_volume_say_which_one_the_command_saves() -> None:
+    async def test(app: FiveVolumes) -> None:
+        asides: list[str] = []
+        for _ in range(2):
+            await app.begin(RESTORE)
+            await app.reach("volumes:swap")
+            asides += (item.aside for item in app.volume_transfer().items if item.volume == UPLOADS)
+            app.restic.unreadable.update(asides)
+            await app.result()
+        older, newer = aside_problems(app.core.transfers.records.unfinished())
+        assert older.cause != newer.cause
+        assert older.advice.startswith("Save it with")
+        assert f"2 times. It saves the older data in {asides[0]} first" in newer.advice
+        app.restic.unreadable.clear()
+        request = TransferRequest(TransferKind.BACKUP, UPLOADS, "ann", node=app.home(UPLOADS).host.name)
+        for aside in asides:
+            assert aside in (await app.core.transfers.plan(request)).steps[0]
+            await app.core.transfers.get(UPLOADS, (await app.core.transfers.start(request)).id, wait_s=3600)
+        await app.sim.until(lambda _: not unsaved(app) and not app.leftovers(), 120)
+
+    run(test)
+
+
 def test_the_problem_ends_when_its_volume_is_removed() -> None:
     async def test(app: FiveVolumes) -> None:
         await app.begin(RESTORE)

@@ -162,7 +162,7 @@ class TransferPlanner:
         stored = old_copies.new_transfer(bare, item, old_copies.reader_of(item, survey.specs, self._shell_image))
         in_use = "" if aside else safeguards.old_copy_in_use(stored, await self._cluster_volumes.observe(stored))
         await self._require_possible(stored, [in_use] if in_use else [])
-        return VolumesPlan(stored, old_copies.plan_view(stored.transfer), stored.items, {})
+        return VolumesPlan(stored, old_copies.plan_view(stored), stored.items, {})
 
     async def _plan_move(
         self, request: VolumesRequest, stored: StoredTransfer

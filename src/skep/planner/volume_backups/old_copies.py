@@ -7,12 +7,14 @@ data: retention leaves it alone, and a restore takes it only by its ID.
 The data that a swap has set aside, and could not save, is saved in the same way.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from skep.model.backup_policy import full_name
 from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.formats.durations import time_text
 from skep.model.spec import WorkloadSpec
 from skep.model.views.overview import Attention, ProblemView
 from skep.model.volume_backups.transfers import (
@@ -26,6 +28,7 @@ from skep.model.volume_backups.transfers import (
     TransferStep,
 )
 from skep.model.volumes.volumes import volumes_on
+from skep.planner.explain.object_problems import listing
 from skep.planner.volume_backups import swaps
 from skep.planner.volume_backups.database_files import database_of
 from skep.planner.volume_backups.problems import VOLUME
@@ -92,9 +95,12 @@ def new_transfer(bare: Transfer, item: TransferItem, reader: CopyReader) -> Stor
     return replace(stored, is_swap=True, staged_on=(item.home_id,)) if item.aside else stored
 
 
-def plan_view(transfer: Transfer) -> TransferPlanView:
+def plan_view(stored: StoredTransfer) -> TransferPlanView:
     """The plan of an old copy's backup."""
-    save = f"save the old copy of volume {transfer.volume} on {transfer.source} to repository {transfer.repository}"
+    transfer = stored.transfer
+    aside = stored.items[0].aside
+    copy = f"the replaced data in volume {aside}" if aside else f"the old copy of volume {transfer.volume}"
+    save = f"save {copy} on {transfer.source} to repository {transfer.repository}"
     return TransferPlanView(
         transfer.kind,
         transfer.volume,
@@ -150,7 +156,9 @@ def copy_problems(cluster: str, volume: str, copies: Iterable[OldCopy], nodes: S
 def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemView:
     save = f"skep volume backup {volume} --node {node.name} --wait"
     saving = f"`{save}`, which then prints how to read its rows or files beside the live ones"
-    advice = f"Save it with {saving}. Or delete it with `skep volume rm {volume} --node {node.name} --yes`."
+    order = "If a restore has left replaced data on that node, the command saves that first"
+    delete = f"skep volume rm {volume} --node {node.name} --yes"
+    advice = f"Save it with {saving}. {order}. Or delete the old copy with `{delete}`."
     if node.state == "down":
         advice = f"If the node returns, save it with {saving}. This problem also ends if the node leaves the Swarm."
     cause = f"its old copy on node {node.name} may have writes that no backup has"
@@ -160,11 +168,24 @@ def _unsaved(cluster: str, volume: str, copy: OldCopy, node: Node) -> ProblemVie
 
 def aside_problems(transfers: Iterable[StoredTransfer]) -> Iterator[ProblemView]:
     """A problem for each volume whose old data a swap has left unsaved. `transfers` are the unfinished ones."""
+    earlier: defaultdict[tuple[str, str, str], list[str]] = defaultdict(list)
     for stored, item in swaps.left_aside(transfers):
-        cause = f"the data that a restore has replaced is only on the disk of node {item.home}"
-        advice = f"Save it with `{swaps.save_command(item)}`. Or delete it with `docker volume rm {item.aside}` there."
-        problem = _copy_problem(stored.transfer.cluster, item.volume, item.aside, cause, stored.transfer.ended_s)
+        restore = stored.transfer
+        before = earlier[restore.cluster, item.volume, item.home_id]
+        data = f"the data that the restore of {time_text(restore.created_s)} has replaced"
+        cause = f"{data} is only on the disk of node {item.home}"
+        advice = f"{_to_save(item, before)}. Or delete it with `docker volume rm {item.aside}` there."
+        problem = _copy_problem(restore.cluster, item.volume, item.aside, cause, restore.ended_s)
         yield replace(problem, advice=advice, command=f"skep volume history {item.volume}")
+        before.append(item.aside)
+
+
+def _to_save(item: TransferItem, before: Sequence[str]) -> str:
+    """Say how to save an aside. The command takes the node's oldest one, so it first saves those `before` it."""
+    command = swaps.save_command(item)
+    if not before:
+        return f"Save it with `{command}`"
+    return f"To save it, run `{command}` {len(before) + 1} times. It saves the older data in {listing(before)} first"
 
 
 def _copy_problem(cluster: str, volume: str, place: str, cause: str, since_s: float) -> ProblemView:
