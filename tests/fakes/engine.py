@@ -29,7 +29,6 @@ from tests.fakes.host import Host
 from tests.fakes.process import EchoProcess
 from tests.fakes.script import ScriptError, swarm_line
 from tests.fakes.swarm import NO_MANAGER, SimSwarm
-from tests.fakes.tasks import SimService
 
 T = TypeVar("T")
 
@@ -154,8 +153,9 @@ class FakeEngine(LocalCalls):
 
     async def nodes(self, filters: Filters | None = None) -> Sequence[Node]:
         swarm = await self._read_swarm()
-        shown = [swarm.shown(node) for node in swarm.nodes.values()]
-        return [node for node in shown if _matches(filters, _node_facts(node))]
+        ids, others = _split(filters, "id")
+        shown = [swarm.shown(node) for node in swarm.nodes.values() if not ids or node.id in ids]
+        return [node for node in shown if not others or _matches(others, _node_facts(node))]
 
     async def update_node(
         self,
@@ -176,7 +176,8 @@ class FakeEngine(LocalCalls):
 
     async def services(self, filters: Filters | None = None) -> Sequence[Service]:
         swarm = await self._read_swarm()
-        return swarm.services.listed(lambda service: _matches(filters, _service_facts(service)))
+        names, others = _split(filters, "name")
+        return [one for one in swarm.services.listed(names) if not others or _matches(others, _service_facts(one))]
 
     async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
         return await self._manage("create service", lambda swarm: swarm.services.create(spec, login))
@@ -192,8 +193,12 @@ class FakeEngine(LocalCalls):
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
         swarm = await self._read_swarm()
+        services, others = _split(filters, "service")
+        tasks = swarm.services.tasks(services)
+        if not others:
+            return tasks
         names = swarm.services.names()
-        return [task for task in swarm.services.tasks() if _matches(filters, _task_facts(task, names))]
+        return [task for task in tasks if _matches(others, _task_facts(task, names))]
 
     async def secret_ids(self) -> Mapping[str, str]:
         return (await self._read_swarm()).objects.ids("secret")
@@ -272,6 +277,12 @@ def _manager(host: Host) -> SimSwarm:
     return host.swarm
 
 
+def _split(filters: Filters | None, name: str) -> tuple[Sequence[str], Filters]:
+    """The values of the filter that most listings have, and the other filters. An empty one stays, and matches none."""
+    others = dict(filters or {})
+    return others.pop(name) if others.get(name) else (), others
+
+
 def _labelled(prefix: str, labels: Mapping[str, str]) -> set[tuple[str, str]]:
     return {(prefix, f"{name}={value}") for name, value in labels.items()} | {(prefix, name) for name in labels}
 
@@ -281,7 +292,7 @@ def _node_facts(node: Node) -> set[tuple[str, str]]:
     return facts | _labelled("label", node.engine_labels) | _labelled("node.label", node.labels)
 
 
-def _service_facts(service: SimService) -> set[tuple[str, str]]:
+def _service_facts(service: Service) -> set[tuple[str, str]]:
     return {("id", service.id), ("name", service.name)} | _labelled("label", service.labels)
 
 

@@ -3,7 +3,7 @@
 import json
 import re
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -20,6 +20,7 @@ from tests.fakes.probes import Condition
 from tests.fakes.tasks import (
     SimService,
     SimTask,
+    container_of,
     forget,
     holds,
     meets,
@@ -73,8 +74,9 @@ class Orchestrator:
 
     # --- what clients see and ask -----------------------------------------------------------------------------------
 
-    def listed(self, is_wanted: Callable[[SimService], bool] = lambda _: True) -> list[Service]:
-        return [shown_service(service) for service in self._services.values() if is_wanted(service)]
+    def listed(self, names: Collection[str] = ()) -> list[Service]:
+        """The services with these names, or all."""
+        return [shown_service(service) for service in self._services.values() if not names or service.name in names]
 
     def _with_tasks(self) -> tuple[SimService, ...]:
         """The services that may have tasks. A deleted one has them until they have stopped."""
@@ -84,13 +86,15 @@ class Orchestrator:
         """By ID."""
         return {service.id: service.name for service in self._with_tasks()}
 
-    def tasks(self) -> list[Task]:
-        return [shown_task(service, task) for service in self._with_tasks() for task in service.tasks]
+    def tasks(self, services: Collection[str] = ()) -> list[Task]:
+        """The tasks of the services with these names or IDs, or all."""
+        wanted = (one for one in self._with_tasks() if not services or one.id in services or one.name in services)
+        return [shown_task(service, task) for service in wanted for task in service.tasks]
 
     def running_on(self, node_id: str) -> list[tuple[str, Any]]:
         """The service's name and the ContainerSpec of each task that runs on the node."""
         tasks = ((one, task) for one in self._with_tasks() for task in one.tasks if task.node_id == node_id)
-        return [(one.name, json.loads(task.made_of)["ContainerSpec"]) for one, task in tasks if task.state == "running"]
+        return [(one.name, container_of(task.made_of)) for one, task in tasks if task.state == "running"]
 
     def earlier_specs(self, name: str) -> dict[str, JsonObject]:
         service = self.named(name)

@@ -4,8 +4,9 @@ import json
 import pickle
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from functools import cache
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from skep.model.docker.engine import Compute, Service, Task
@@ -48,6 +49,8 @@ class SimTask:
     login: str = ""
     constraints: tuple[str, ...] = ()
     exit_code: int | None = None
+    shown: tuple[object, Task] | None = field(default=None, repr=False, compare=False)
+    """The last result of `shown_task`, after the values that it was made of."""
 
     @property
     def template(self) -> str:
@@ -91,6 +94,10 @@ class SimService:
     tasks: list[SimTask] = field(default_factory=list)
     stale_replicas: int | None = None
     """The count that Swarm keeps until the next update, because it has missed the last one."""
+    shown: Service | None = None
+    """The last result of `shown_service`."""
+    _template: tuple[Any, str] = (None, "")
+    """A copy of the TaskTemplate, and its text."""
 
     @property
     def name(self) -> str:
@@ -98,7 +105,9 @@ class SimService:
 
     @property
     def template(self) -> str:
-        return template_of(self.spec)
+        if self._template[0] != self.spec["TaskTemplate"]:
+            self._template = _copy(self.spec["TaskTemplate"]), template_of(self.spec)
+        return self._template[1]
 
     @property
     def constraints(self) -> tuple[str, ...]:
@@ -152,12 +161,23 @@ class SimService:
 
 
 def shown_service(service: SimService) -> Service:
+    """The service as a client sees it. An unchanged one is not built again."""
+    last = service.shown
+    if last is None or _service_state(last) != _service_state(service) or last.previous_spec is not service.previous:
+        service.shown = last = _as_service(service)
+    return last
+
+
+_service_state = attrgetter("version", "spec", "update_state", "update_message", "update_began_s", "created_s")
+
+
+def _as_service(service: SimService) -> Service:
     return Service(
         id=service.id,
         version=service.version,
         name=service.name,
         labels=service.labels,
-        spec=pickle.loads(pickle.dumps(service.spec)),  # a deep copy, several times as fast as `deepcopy`
+        spec=_copy(service.spec),
         update_state=service.update_state,
         update_message=service.update_message,
         created_s=service.created_s,
@@ -168,7 +188,23 @@ def shown_service(service: SimService) -> Service:
     )
 
 
+def _copy(value: Any) -> Any:
+    """A deep copy, several times as fast as `deepcopy`."""
+    return pickle.loads(pickle.dumps(value))
+
+
 def shown_task(service: SimService, task: SimTask) -> Task:
+    """The task as a client sees it. An unchanged one is not built again."""
+    state = _task_state(task), service.version
+    if task.shown is None or task.shown[0] != state:
+        task.shown = state, _as_task(service, task)
+    return task.shown[1]
+
+
+_task_state = attrgetter(*(field.name for field in fields(SimTask) if field.compare))
+
+
+def _as_task(service: SimService, task: SimTask) -> Task:
     return Task(
         id=task.id,
         service_id=task.service_id,
@@ -192,8 +228,13 @@ def shown_task(service: SimService, task: SimTask) -> Task:
 
 
 @cache
+def container_of(template: str) -> JsonObject:
+    """The ContainerSpec in the text of a TaskTemplate. All callers share it."""
+    return json.loads(template)["ContainerSpec"]
+
+
 def _run(template: str) -> str:
-    return str((json.loads(template)["ContainerSpec"].get("Labels") or {}).get(RUN_LABEL, ""))
+    return str((container_of(template).get("Labels") or {}).get(RUN_LABEL, ""))
 
 
 @cache

@@ -145,7 +145,7 @@ class HeldSite(Site):
                         self._read[address] = hold if hold and is_read_by_traefik(hold) else None
                     outcome = "waits" if self._read.get(address) else "fails"
                     self.visits["served" if self.is_listening() else outcome] += 1
-                if hold and (web := self.site.swarm.services.listed(lambda one: one.name == "shop_web")):
+                if hold and (web := self.site.swarm.services.listed(["shop_web"])):
                     self.holds_seen.add(hold.id)
                     self.logins.add((web[0].labels[LOGIN], hold.labels[LOGIN]))
                 await self.clock.sleep(0.1)
