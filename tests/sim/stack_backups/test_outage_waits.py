@@ -14,19 +14,19 @@ def test_the_end_of_a_job_is_noticed_at_once_during_the_outage() -> None:
         await app.begin(RESTORE)
         await app.reach("volumes:restore")
         turns_s: list[float] = []
-        jobs = app.core._features.backups.jobs
-        watch = jobs.watch
+        tasks = app.swarm.services.tasks
 
-        async def timed_watch(*orders):
-            turns_s.append(app.sim.clock.monotonic_s())
-            return await watch(*orders)
+        def timed_tasks(services=()):
+            if not {job.name, job.id}.isdisjoint(services):
+                turns_s.append(app.sim.clock.monotonic_s())
+            return tasks(services)
 
-        await app.hold_batch("restore", is_finished=False)
+        job = app.swarm.services.named(await app.hold_batch("restore", is_finished=False))
         await app.sim.clock.sleep(4)
-        jobs.watch = timed_watch
+        app.swarm.services.tasks = timed_tasks
         await app.sim.clock.sleep(1)
         assert app.volume_transfer().transfer.step is TransferStep.RESTORE
-        assert len(turns_s) >= 9
+        assert len(set(turns_s)) >= 9
         app.release_batch()
         await app.check_end()
 

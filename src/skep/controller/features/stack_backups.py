@@ -47,7 +47,7 @@ class SetFeature(Feature):
         scratch = ScratchCleaner(core.jobs, engine_of, core.helper_image, clock)
         priorities = JobPriorities(core.jobs, engine_of)
         self._driver = StackTransferDriver(
-            plans, app_jobs, scratch, priorities, builds.backups.follow, core.event_log, clock, supervisor
+            plans, core.jobs, app_jobs, scratch, priorities, builds.backups.follow, core.event_log, clock, supervisor
         )
         self._sweeps = ScratchSweeper(plans, scratch, clock, supervisor)
         self.transfers = StackTransfers(plans, core.event_log, clock)

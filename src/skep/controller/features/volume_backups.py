@@ -66,7 +66,7 @@ class BackupFeature(Feature):
         jobs = ResticJobs(core.jobs, core.repositories, core.helper_image, core.pause, clock, world.rng)
         self.jobs = jobs
         self._driver = TransferDriver(
-            records, cluster_volumes, jobs, events, clock, world.wakeups.wake, core.supervisor
+            records, cluster_volumes, jobs, core.jobs, events, clock, world.wakeups.wake, core.supervisor
         )
         planner = TransferPlanner(cluster_volumes, jobs, clock, core.helper_image.name)
         self.stack_volumes = StackVolumes(planner, cluster_volumes, clock)

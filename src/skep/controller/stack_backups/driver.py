@@ -2,7 +2,8 @@
 
 A task repeats one cycle: observe the jobs of the running steps, let `planner/stack_backups/steps.py` decide, and store
 the next state. Only when the stored state needs no change does it act, by creating the jobs that are missing. So the
-store is always ahead of the cluster, and a new leader just continues.
+store is always ahead of the cluster, and a new leader just continues. In a lull, which
+`volume_backups/job_work.py` explains, the task leaves its cycles out.
 
 A former leader's request to create a job may reach Docker late. Finished jobs therefore stay until the clean-up, so
 that their names are taken. `sweeps.py` removes what such a request creates afterwards.
@@ -18,6 +19,7 @@ from functools import partial
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.runs.jobs import Jobs
 from skep.controller.stack_backups.app_jobs import HELPER, AppJobs
 from skep.controller.stack_backups.plans import StackTransferPlanner
 from skep.controller.stack_backups.priorities import AFTER_S, JobPriorities
@@ -29,7 +31,7 @@ from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.restic.restic import Cause, JobFailure, JobState, Order
 from skep.model.spec import Key, Kind
 from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer, StoredStackTransfer, StoredStep
-from skep.model.volume_backups.transfers import TransferState
+from skep.model.volume_backups.transfers import StoredTransfer, TransferState
 from skep.planner.stack_backups import frequent, graphs, steps
 from skep.planner.stack_backups.dumps_only import NothingToSaveError
 from skep.planner.stack_backups.graphs import APP_STEPS, RESTIC_STEPS, app_order, job_name
@@ -52,6 +54,7 @@ class StackTransferDriver:
     def __init__(
         self,
         planner: StackTransferPlanner,
+        all_jobs: Jobs,
         app_jobs: AppJobs,
         scratch: ScratchCleaner,
         priorities: JobPriorities,
@@ -61,6 +64,7 @@ class StackTransferDriver:
         supervisor: Supervisor,
     ) -> None:
         self._planner = planner
+        self._all_jobs = all_jobs
         self._app_jobs = app_jobs
         self._scratch = scratch
         self._priorities = priorities
@@ -113,18 +117,25 @@ class StackTransferDriver:
                     work.doubt(*(job_name(stored, step) for step in graphs.copies_on_real_volumes(stored)))
                 self._tasks.start(key, work)
             elif work.stored != stored:
-                self._tasks.wake(key)
+                self._wake(key)
 
     def _wake_transfers_of(self, cluster: str, volume: str) -> None:
         """Wake the stack transfers that include this volume, since their volume transfer may have advanced."""
         for stored in self._records.unfinished():
             if stored.transfer.cluster == cluster and volume in stored.items_by_volume:
-                self._tasks.wake(_task_key(stored))
+                self._wake(_task_key(stored))
+
+    def _wake(self, key: str) -> None:
+        if work := self._tasks.get(key):
+            work.note_news()
+            self._tasks.wake(key)
 
     # --- The task of a transfer
 
     async def _step(self, work: _Work) -> float | None:
         """Run one cycle from the stored state. Returns the pause before the next, or None if nothing is left to do."""
+        if await work.is_in_lull(self._all_jobs):
+            return work.pause_s()
         stored = self._records.document(work.stored.transfer.stack).named(work.stored.transfer.id)
         if stored is None or not stored.is_unfinished:
             return None
@@ -139,6 +150,7 @@ class StackTransferDriver:
 
     async def _after_error(self, work: _Work, error: str) -> float:
         """Decide on a cycle that has raised an error, so that the transfer fails if this lasts. Returns the pause."""
+        work.note_news()
         if work.stored.transfer.is_active:
             await self._decide(work.stored, work, StackTransferFacts(error=error))
         return work.pause_s(has_failed=True)
@@ -159,16 +171,32 @@ class StackTransferDriver:
             await self._replan(stored, facts.observed)
         else:
             await self._act(stored, work, facts)
-            if transfer.is_frequent and work.since(work.stage_s) >= AFTER_S:
-                await self._lower_priorities(stored, work)
+            lower_in_s = await self._lower_priorities(stored, work)
+            self._begin_lull(stored, work, facts, lower_in_s)
 
-    async def _lower_priorities(self, stored: StoredStackTransfer, work: _Work) -> None:
-        """Let the services come before the jobs that dump or save."""
-        cluster = stored.transfer.cluster
+    def _begin_lull(self, stored: StoredStackTransfer, work: _Work, facts: StackTransferFacts, most_s: float) -> None:
+        """Begin a lull if the wait allows one. It ends after `most_s`, or when a log is to be read."""
+        awaited = steps.awaited_steps(stored, replace(facts, volume_transfer=self._volume_transfer(stored)))
+        if awaited is None:
+            return
+        jobs = [*dict.fromkeys(job_name(stored, step) for step in awaited)]
+        helpers = [job_name(stored, step) + HELPER for step in awaited if step.kind is StackStep.DUMP]
+        work.begin_lull([*jobs, *helpers], min(most_s, self._restic_jobs.next_read_in_s(jobs)))
+
+    async def _lower_priorities(self, stored: StoredStackTransfer, work: _Work) -> float:
+        """Let the services come before a frequent backup's jobs. Returns the time until this must be repeated."""
+        if not stored.transfer.is_frequent:
+            return math.inf
+        if (due_in_s := AFTER_S - work.since(work.stage_s)) > 0:
+            return due_in_s
         names = [job_name(stored, step) for step in stored.running if step.kind in (StackStep.DUMP, StackStep.SAVE)]
-        if files := self._volume_transfers.find(cluster, stored.transfer.stack, stored.owner):
+        if files := self._volume_transfer(stored):
             names += (job.name for job in files.jobs)
-        await self._priorities.lower(cluster, names, work.lowered)
+        await self._priorities.lower(stored.transfer.cluster, names, work.lowered)
+        return math.inf if work.lowered.issuperset(names) else 0.0
+
+    def _volume_transfer(self, stored: StoredStackTransfer) -> StoredTransfer | None:
+        return self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner)
 
     async def _observe(self, stored: StoredStackTransfer, work: _Work) -> StackTransferFacts:
         """Collect the states of the running steps' jobs, and read the stack if the decision depends on it.
@@ -227,7 +255,7 @@ class StackTransferDriver:
             facts,
             now_s=self._clock.wall_s(),
             idle_s=work.idle_s,
-            volume_transfer=self._volume_transfers.find(stored.transfer.cluster, stored.transfer.stack, stored.owner),
+            volume_transfer=self._volume_transfer(stored),
             other_stack_transfers=[other for other in self._records.unfinished() if other.owner != stored.owner],
             is_pruning=self._restic_jobs.is_pruning(stored.transfer.repository),
             last_good=record.last_good,
@@ -324,7 +352,7 @@ class StackTransferDriver:
         cluster = stored.transfer.cluster
         stack = stored.transfer.stack
         try:
-            volume_transfer = self._volume_transfers.find(cluster, stack, stored.owner)
+            volume_transfer = self._volume_transfer(stored)
             if volume_transfer is None:
                 volume_transfer = await self._volume_transfers.start(stored.volumes)
         except RefusedError as error:

@@ -2,7 +2,7 @@
 
 Each pass of a transfer observes, and then either stores the next state or acts on the present one. So nothing is done
 for a state that is not stored. Every pass starts from the store, so a new leader just continues. A transfer has a task
-until its last job is removed.
+until its last job is removed. `job_work.py` explains the lulls, in which the task leaves its passes out.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from functools import partial
 
 from skep.controller.loop.keyed_tasks import KeyedTasks
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.runs.jobs import Jobs
 from skep.controller.state.events import EventLog
 from skep.controller.state.volume_transfers import TransferProgress, TransferRecords
 from skep.controller.volume_backups.cluster_volumes import ClusterVolumes
@@ -58,6 +59,7 @@ class TransferDriver:
         records: TransferRecords,
         cluster_volumes: ClusterVolumes,
         jobs: ResticJobs,
+        all_jobs: Jobs,
         event_log: EventLog,
         clock: Clock,
         wake: Callable[[Key], None],
@@ -66,6 +68,7 @@ class TransferDriver:
         self._records = records
         self._cluster_volumes = cluster_volumes
         self._jobs = jobs
+        self._all_jobs = all_jobs
         self._event_log = event_log
         self._clock = clock
         self._wake = wake
@@ -105,12 +108,15 @@ class TransferDriver:
                     work.doubt(*(job.name for job in (*stored.jobs, *stored.spent)))
                 self._tasks.start(key, work)
             elif work.stored != stored:
+                work.note_news()
                 self._tasks.wake(key)
 
     # --- The task of a transfer
 
     async def _step(self, work: _Work) -> float | None:
-        """Take one pass. Returns the pause until the next one, or None if nothing is left to do."""
+        """Take one pass, unless it falls into a lull. Returns the pause, or None if nothing is left to do."""
+        if await work.is_in_lull(self._all_jobs):
+            return work.pause_s(is_outage=steps.keeps_services_down(work.stored))
         transfer = work.stored.transfer
         stored = self._records.document(transfer.cluster, transfer.volume).named(transfer.id)
         if stored is None or not stored.is_unfinished:
@@ -125,6 +131,7 @@ class TransferDriver:
 
     async def _after_error(self, work: _Work, error: str) -> float:
         """Decide with the error of a pass as the only fact, so that deadlines and time limits still apply."""
+        work.note_news()
         if work.stored.transfer.is_active:
             await self._decide(work.stored, work, TransferFacts(0.0, error=error))
         return work.pause_s(has_failed=True)
@@ -154,6 +161,16 @@ class TransferDriver:
         if await self._decide(stored, work, facts):
             await self._act(stored, work, facts)
             await self._remove_spent_jobs(stored, work)
+            self._begin_lull(stored, work, facts)
+
+    def _begin_lull(self, stored: StoredTransfer, work: _Work, facts: TransferFacts) -> None:
+        """Begin a lull if the wait allows one. It ends when a log or the cluster is to be read, or the wait is over."""
+        services = steps.awaited_services(stored, facts)
+        if services is None:
+            return
+        observe_in_s = OBSERVE_S - work.since(work.observed_s) if steps.needs_observation(stored) else math.inf
+        start_changes_in_s = steps.start_changes_in_s(stored, self._clock.wall_s())
+        work.begin_lull(services, min(observe_in_s, start_changes_in_s, self._jobs.next_read_in_s(services)))
 
     async def _update_documents(self, stored: StoredTransfer) -> None:
         """Bring the document of each volume up to the transfer's state, and each restore whose aside it has saved."""

@@ -6,7 +6,8 @@ The orders of a batch are created and observed together. Any of them stops or re
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import math
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from random import Random
@@ -154,6 +155,11 @@ class ResticJobs:
         for order, state in zip(orders, states, strict=True):
             await self._tell(order, state)
         return states
+
+    def next_read_in_s(self, names: Iterable[str]) -> float:
+        """The time until an observation would read the log of any of these jobs. Infinite while none of them runs."""
+        last_s = min((self._progress[name][0] for name in names if name in self._progress), default=math.inf)
+        return last_s + PROGRESS_S - self._clock.monotonic_s()
 
     async def _tell(self, order: Order, state: JobState | None) -> None:
         if state and state.outcome and (repository := self.repositories.get(order.repository)):

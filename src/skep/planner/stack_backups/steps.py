@@ -123,6 +123,21 @@ def needs_observation(stored: StoredStackTransfer, facts: StackTransferFacts) ->
     return is_between_jobs and not kinds.isdisjoint((StackStep.QUEUED, StackStep.SEAL))
 
 
+def awaited_steps(stored: StoredStackTransfer, facts: StackTransferFacts) -> list[StoredStep] | None:
+    """The steps whose jobs a waiting transfer must watch. Other news then comes only from the store and their logs.
+
+    None if it must observe all facts again, or repeat an act.
+    """
+    waiting = (step for step in stored.steps if step.state == "waiting")
+    awaits_turn = any(step.kind is StackStep.INIT or step.retry_s for step in waiting)
+    if awaits_turn or facts.observed:
+        return None
+    with_volumes = (StackStep.PREPARE, StackStep.VOLUMES) if facts.volume_transfer else ()
+    awaited = [step for step in stored.running if step.kind not in with_volumes]
+    have_jobs = all(step.kind in (*APP_STEPS, *RESTIC_STEPS) and facts.jobs.get(step.number) for step in awaited)
+    return awaited if have_jobs else None
+
+
 def is_before_volumes(stored: StoredStackTransfer, volume_transfer: StoredTransfer | None) -> bool:
     """Whether the volume transfer has yet to be started, or has only been allowed to prepare a restore."""
     if volume_transfer is None:

@@ -101,6 +101,38 @@ def needs_observation(stored: StoredTransfer) -> bool:
     )
 
 
+def awaited_services(stored: StoredTransfer, facts: TransferFacts) -> list[str] | None:
+    """The Swarm services whose tasks a waiting transfer must watch. Other news then comes only from the store and logs.
+
+    None if it must observe all facts again, or repeat an act.
+    """
+    step = stored.transfer.step
+    at_work = {job.name for job in stored.jobs}
+    has_jobs_to_remove = any(job.name not in at_work for job in stored.spent)
+    if has_jobs_to_remove or None in facts.jobs.values() or not stored.on_swarm:
+        return None
+    if step is TransferStep.WAIT and stored.awaits_dumps:
+        return []
+    if step in (TransferStep.LOAD, TransferStep.START):
+        return [user.name for user in observation_of(facts).users]
+    if step in WITHOUT_JOBS or not stored.present_jobs:
+        return None
+    return [*batches.by_name(stored.present_jobs)]
+
+
+def start_changes_in_s(stored: StoredTransfer, now_s: float) -> float:
+    """The time after which START goes on without any news. Infinite in other steps, and if that time is over."""
+    if stored.transfer.step is not TransferStep.START:
+        return math.inf
+    outage_s = stored.transfer.outage_s
+    times_s = (
+        stored.halted_s + outage_s + UP_S if outage_s else 0.0,
+        stored.turn_s + dependency_order.GRACE_S,
+        stored.since_s + swaps.SAVE_AFTER_S,
+    )
+    return min((time_s - now_s for time_s in times_s if time_s >= now_s), default=math.inf)
+
+
 def keeps_services_down(stored: StoredTransfer) -> bool:
     """Whether services are stopped, or wait for their turn to start, so that each pause prolongs their outage."""
     return bool(stored.transfer.services) and (stored.is_halted or bool(stored.queued))
