@@ -105,19 +105,23 @@ def run(
     async def entry() -> T:
         return await main()
 
-    with (
-        nullcontext() if injects_bugs else _no_bugs(),
-        asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner,
-    ):
+    with nullcontext() if injects_bugs else no_bugs(), virtual_runner(max_virtual_s, loop) as runner:
+        return runner.run(entry())
+
+
+@contextmanager
+def virtual_runner(max_virtual_s: float, loop: type[VirtualLoop] = VirtualLoop) -> Iterator[asyncio.Runner]:
+    """A runner on a new loop, whose time stands still between two runs. In the end it cancels all tasks."""
+    with asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner:
         try:
-            return runner.run(entry())
+            yield runner
         finally:
             # Clean-up of cancelled tasks may take its own time.
             runner.get_loop()._virtual.limit_s = float("inf")  # type: ignore[attr-defined]
 
 
 @contextmanager
-def _no_bugs() -> Iterator[None]:
+def no_bugs() -> Iterator[None]:
     """The server survives a bug in its background work, but a test fails, unless `main` captures the log."""
     write, tracebacks = log.write, []
 

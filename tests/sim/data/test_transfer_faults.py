@@ -1,5 +1,7 @@
 """Each fault at each step of a backup, a move and a restore. `transfer_run.py` has the checks."""
 
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
@@ -10,7 +12,19 @@ from skep.planner.volume_backups import orders, steps
 from skep.planner.volume_backups.orders import order_of
 from skep.planner.volume_backups.transitions import steps_of
 from tests.fakes.instances import Machine
-from tests.sim.data.transfer_run import BACKUP, FAULTS, MOVE, RESTORE, Shop, check_end, recover, suffer, with_shop
+from tests.sim.data.transfer_run import (
+    BACKUP,
+    FAULTS,
+    MOVE,
+    RESTORE,
+    Shop,
+    check_end,
+    formed_shop,
+    recover,
+    suffer,
+    with_shop,
+)
+from tests.sim.forks import run_in_fork
 
 QUICK = {
     (MOVE, "restore", "kill"),
@@ -32,23 +46,40 @@ CASES = [
 ]
 
 
-async def prepared(shop: Shop, kind: TransferKind, step: TransferStep | None = None) -> tuple[Machine, Machine]:
-    """The source and the target of a transfer that takes this step. A restore measures only a target without data."""
-    source, other = await shop.open()
-    await shop.let_machines_stay_dead()
-    if kind is MOVE:
-        shop.restic.write(other.host, "shop_data", "an earlier life")
-    if kind is RESTORE:
-        await shop.do(BACKUP)
-    return source, other if kind is MOVE or step is TransferStep.MEASURE else source
+@asynccontextmanager
+async def prepared(kind: TransferKind) -> AsyncIterator[tuple[Shop, Machine, Machine]]:
+    """The world before a transfer, the machine with its database, and the other worker."""
+    async with formed_shop() as shop:
+        source, other = await shop.open()
+        await shop.let_machines_stay_dead()
+        if kind is MOVE:
+            shop.restic.write(other.host, "shop_data", "an earlier life")
+        if kind is RESTORE:
+            await shop.do(BACKUP)
+        yield shop, source, other
+
+
+def run_transfer(
+    test: Callable[[Shop, Machine, Machine], Awaitable[None]], kind: TransferKind, step: TransferStep | None = None
+) -> None:
+    """Start a transfer that takes this step, and run the test with its source and target.
+
+    A restore measures only a target without data.
+    """
+
+    async def start_and_test(world: tuple[Shop, Machine, Machine]) -> None:
+        shop, source, other = world
+        target = other if kind is MOVE or step is TransferStep.MEASURE else source
+        await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
+        await test(shop, source, target)
+
+    run_in_fork(start_and_test, prepared, kind)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("kind", "step", "fault"), CASES)
 def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: TransferStep, fault: str) -> None:
-    async def test(shop: Shop) -> None:
-        source, target = await prepared(shop, kind, step)
-        await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
+    async def test(shop: Shop, source: Machine, target: Machine) -> None:
         await shop.reach(step)
         if step in (
             TransferStep.FIRST_SAVE,
@@ -67,22 +98,20 @@ def test_a_fault_loses_no_row_and_the_service_returns(kind: TransferKind, step: 
         await recover(shop)
         await check_end(shop, source, target)
 
-    with_shop(test)()
+    run_transfer(test, kind, step)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("acts", range(2, 70, 9))
 @pytest.mark.parametrize("kind", [MOVE, RESTORE])
 def test_a_crash_beside_any_act_only_delays_a_transfer(kind: TransferKind, acts: int) -> None:
-    async def test(shop: Shop) -> None:
-        source, target = await prepared(shop, kind)
-        await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
+    async def test(shop: Shop, source: Machine, target: Machine) -> None:
         shop.life.gate.crash_in(acts, after=acts % 2 == 1)
         await shop.sim.clock.sleep(60)
         await shop.restart()
         assert (await check_end(shop, source, target)).state == "succeeded"
 
-    with_shop(test)()
+    run_transfer(test, kind)
 
 
 def _trusting_times(*arguments) -> Order:

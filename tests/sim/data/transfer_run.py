@@ -4,7 +4,8 @@ The checks look only at the simulated world, and not at what skep says about it.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from itertools import count
 from typing import Any
 
@@ -18,7 +19,7 @@ from tests.fakes.host import Host
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, writers
 from tests.sim.database import VOLUME, Database
-from tests.sim.loop import as_test
+from tests.sim.forks import as_test_in_world
 from tests.sim.stack_backups.application import Application
 
 BACKUP, RESTORE, MOVE = TransferKind.BACKUP, TransferKind.RESTORE, TransferKind.MOVE
@@ -122,24 +123,26 @@ class Shop(Database):
         return f"the pin names {pinned}, and {len(lost)} rows are lost" if lost else None
 
 
+@asynccontextmanager
+async def formed_shop(seed: int = 1, overview: bool = False) -> AsyncIterator[Shop]:
+    """A world whose Swarm is formed, and whose stack is not deployed yet."""
+    shop = Shop(seed, overview=overview)
+    client = asyncio.create_task(shop.commit())
+    try:
+        await shop.life.ready()
+        await shop.form_swarm()
+        shop.restic.add_secret(shop.swarm)
+        yield shop
+        assert not client.done()
+        assert not shop.sim.world.violations, shop.sim.world.violations[:3]
+    finally:
+        client.cancel()
+        await shop.life.kill()
+
+
 def with_shop(test: Callable[[Shop], Awaitable[None]], seed: int = 1, *, overview: bool = False) -> Callable[[], None]:
-    """Run a test in virtual time. The Swarm is formed, and the stack is not deployed yet."""
-
-    async def main() -> None:
-        shop = Shop(seed, overview=overview)
-        client = asyncio.create_task(shop.commit())
-        try:
-            await shop.life.ready()
-            await shop.form_swarm()
-            shop.restic.add_secret(shop.swarm)
-            await test(shop)
-            assert not client.done()
-            assert not shop.sim.world.violations, shop.sim.world.violations[:3]
-        finally:
-            client.cancel()
-            await shop.life.kill()
-
-    return as_test(main, 4 * 3600)
+    """Run a test in virtual time, on a `formed_shop` of its own."""
+    return as_test_in_world(test, formed_shop, seed, overview)
 
 
 # --- Faults

@@ -4,7 +4,8 @@ The checks look only at the simulated world, and not at what skep says about it.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from copy import deepcopy
 from functools import cache
 from itertools import count
@@ -22,7 +23,7 @@ from skep.planner.volume_backups.restic_tags import SEAL_TAG
 from tests.fakes.instances import Machine
 from tests.fakes.restic import REPOSITORY, Content, SimRepository, writers
 from tests.sim.database import Database
-from tests.sim.loop import as_test
+from tests.sim.forks import as_test_in_world
 
 BACKUP, RESTORE, DRILL = StackTransferKind.BACKUP, StackTransferKind.RESTORE, StackTransferKind.DRILL
 DATA, UPLOADS = "shop_data", "shop_uploads"
@@ -186,27 +187,36 @@ class Application(Database):
         return "the services run on mixed data" if len({self.late_row in c.rows for c in used.values()}) > 1 else None
 
 
+@asynccontextmanager
+async def under_client(app: Application) -> AsyncIterator[None]:
+    """Form the application's Swarm, and let its client write. In the end, no row may be lost."""
+    client = asyncio.create_task(app.commit())
+    try:
+        await app.life.ready()
+        await app.form_swarm()
+        app.restic.add_secret(app.swarm)
+        yield
+        assert not client.done()
+        assert not app.sim.world.violations, app.sim.world.violations[:3]
+        assert not app.lost_rows(), "rows are lost"
+    finally:
+        client.cancel()
+        await app.life.kill()
+
+
+@asynccontextmanager
+async def formed_application(seed: int = 1, overview: bool = False) -> AsyncIterator[Application]:
+    """A world whose Swarm is formed, and whose stack is not deployed yet."""
+    app = Application(seed, overview=overview)
+    async with under_client(app):
+        yield app
+
+
 def with_application(
     test: Callable[[Application], Awaitable[None]], seed: int = 1, *, overview: bool = False
 ) -> Callable[[], None]:
-    """Run a test in virtual time. The Swarm is formed, and the stack is not deployed yet."""
-
-    async def main() -> None:
-        app = Application(seed, overview=overview)
-        client = asyncio.create_task(app.commit())
-        try:
-            await app.life.ready()
-            await app.form_swarm()
-            app.restic.add_secret(app.swarm)
-            await test(app)
-            assert not client.done()
-            assert not app.sim.world.violations, app.sim.world.violations[:3]
-            assert not app.lost_rows(), "rows are lost"
-        finally:
-            client.cancel()
-            await app.life.kill()
-
-    return as_test(main, 4 * 3600)
+    """Run a test in virtual time, on a `formed_application` of its own."""
+    return as_test_in_world(test, formed_application, seed, overview)
 
 
 @cache

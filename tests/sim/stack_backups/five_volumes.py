@@ -1,14 +1,18 @@
 """A stack with a dumped database and four volumes of files, under a client that writes each row to all five."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager
+from typing import TypeVar
 
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind
 from skep.model.volume_backups.transfers import StoredTransfer
 from tests.fakes.host_control import System
 from tests.fakes.restic import TICK_S, Content
-from tests.sim.loop import as_test
-from tests.sim.stack_backups.application import BACKUP, DATA, RESTORE, UPLOADS, Application
+from tests.sim.forks import run_in_fork
+from tests.sim.stack_backups.application import BACKUP, DATA, RESTORE, UPLOADS, Application, under_client
+
+T = TypeVar("T")
 
 FILES = (UPLOADS, "shop_logs", "shop_mail", "shop_photos")
 
@@ -145,36 +149,27 @@ class FiveVolumes(Application):
             assert set(parts[DATA].rows) <= set(parts[volume].rows), volume
 
 
+@asynccontextmanager
+async def _backed_up(nodes: int, mode: str, files: Sequence[str], swaps: bool) -> AsyncIterator[FiveVolumes]:
+    app = FiveVolumes(files)
+    app.policy["while"] = mode
+    async with under_client(app):
+        await app.open_on(nodes, swaps=swaps)
+        await app.back_up_and_go_on()
+        await app.sim.clock.sleep(15)  # a prune follows the first backup
+        yield app
+
+
 def run_five(
-    test: Callable[[FiveVolumes], Awaitable[None]],
+    test: Callable[[FiveVolumes], Awaitable[T]],
     nodes: int = 1,
     mode: str = "frozen",
     files: Sequence[str] = FILES,
     *,
     swaps: bool = False,
-) -> None:
-    """Run a test in virtual time. The stack has one set, and newer rows. `mode` is its policy's `while`.
+) -> T:
+    """Run a test in virtual time, in a fork. The stack has one set, and newer rows. `mode` is its policy's `while`.
 
     Unless it `swaps`, a restore writes the volumes during its stop.
     """
-
-    async def main() -> None:
-        app = FiveVolumes(files)
-        app.policy["while"] = mode
-        client = asyncio.create_task(app.commit())
-        try:
-            await app.life.ready()
-            await app.form_swarm()
-            app.restic.add_secret(app.swarm)
-            await app.open_on(nodes, swaps=swaps)
-            await app.back_up_and_go_on()
-            await app.sim.clock.sleep(15)  # a prune follows the first backup
-            await test(app)
-            assert not client.done()
-            assert not app.sim.world.violations, app.sim.world.violations[:3]
-            assert not app.lost_rows(), "rows are lost"
-        finally:
-            client.cancel()
-            await app.life.kill()
-
-    as_test(main, 4 * 3600)()
+    return run_in_fork(test, _backed_up, nodes, mode, tuple(files), swaps)

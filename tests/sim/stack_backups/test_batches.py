@@ -28,19 +28,16 @@ def service_tasks(app: FiveVolumes) -> set[str]:
 
 @pytest.mark.parametrize("mode", ["frozen", "stopped"])
 def test_five_volumes_take_as_many_jobs_as_two(mode: str) -> None:
-    counts: list[dict[str, int]] = []
-
-    async def count_jobs(app: FiveVolumes) -> None:
-        counts.append({})
+    async def count_jobs(app: FiveVolumes) -> dict[str, int]:
+        counts = {}
         for kind in (BACKUP, RESTORE, DRILL):
             await app.sim.clock.sleep(30)
             before = app.sim.world.acts["create service"]
             await app.do(kind, force=kind is RESTORE)
-            counts[-1][kind.value] = app.sim.world.acts["create service"] - before
+            counts[kind.value] = app.sim.world.acts["create service"] - before
+        return counts
 
-    run_five(count_jobs, mode=mode, files=FILES[:1])
-    run_five(count_jobs, mode=mode)
-    assert counts[0] == counts[1]
+    assert run_five(count_jobs, mode=mode, files=FILES[:1]) == run_five(count_jobs, mode=mode)
 
 
 @pytest.mark.guard

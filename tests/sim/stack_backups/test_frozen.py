@@ -1,12 +1,24 @@
 """Backups `while: frozen`, of a stack and of a single volume, under a client that uploads all the time."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
 import pytest
 
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.volume_backups.freezes import FreezeReport, FreezeState
 from skep.model.volume_backups.transfers import TransferKind, TransferRequest
 from tests.sim.data.transfer_run import recover, suffer
-from tests.sim.stack_backups.application import BACKUP, DATA, RESTORE, UPLOADS, Application, with_application
+from tests.sim.forks import run_in_fork
+from tests.sim.stack_backups.application import (
+    BACKUP,
+    DATA,
+    RESTORE,
+    UPLOADS,
+    Application,
+    formed_application,
+    with_application,
+)
 
 TOO_LARGE = FreezeReport(FreezeState.FAILED, "staging would take about 20s")
 THAWED = FreezeReport(FreezeState.DISTURBED, "a writer was thawed")
@@ -172,13 +184,19 @@ def test_stopped_and_frozen_volumes_share_a_set(faults) -> None:
     with_application(test)()
 
 
+@asynccontextmanager
+async def frozen_application() -> AsyncIterator[Application]:
+    async with formed_application() as app:
+        await app.let_machines_stay_dead()
+        await open_frozen(app)
+        yield app
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill", "leader", "target dies", "target is cut off", "full", "cancel"])
 @pytest.mark.parametrize("step", ["watch", "draft", "freeze", "staged-backup", "compare"])
 def test_a_fault_seals_no_torn_set_and_leaves_nothing(step: str, fault: str) -> None:
     async def test(app: Application) -> None:
-        await app.let_machines_stay_dead()
-        await open_frozen(app)
         before = tasks(app)
         await app.start(BACKUP)
         await app.reach(f"volumes:{step}")
@@ -194,4 +212,4 @@ def test_a_fault_seals_no_torn_set_and_leaves_nothing(step: str, fault: str) -> 
         await app.sim.until(lambda _: not app.leftovers() and not app.core.transfers.records.unfinished(), 900)
         check_sets(app, int(backup.state == "succeeded"))
 
-    with_application(test)()
+    run_in_fork(test, frozen_application)

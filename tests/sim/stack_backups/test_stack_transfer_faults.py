@@ -4,7 +4,8 @@ A rescue restores after the loss of the database's node, and a rebuild after tha
 A live backup stops nothing. A routine one follows an earlier set, is scheduled, and freezes its files beside its dump.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -17,6 +18,7 @@ from skep.model.stack_backups.stack_transfers import StackStep, StackTransfer
 from skep.planner.stack_backups import graphs, steps
 from tests.fakes.instances import Machine
 from tests.sim.data.transfer_run import recover, suffer
+from tests.sim.forks import run_in_fork, run_in_world
 from tests.sim.stack_backups.application import (
     BACKUP,
     DATA,
@@ -24,8 +26,8 @@ from tests.sim.stack_backups.application import (
     RESTORE,
     UPLOADS,
     Application,
+    formed_application,
     repository_of_a_lost_swarm,
-    with_application,
 )
 
 pytestmark = pytest.mark.slow
@@ -48,7 +50,7 @@ WITH_WORK = ("dump", "fetch", "load", "save", "backup", "restore")
 
 
 class Trial:
-    """A transfer that has started. `target` is the node of its database, and `source` that of its uploads."""
+    """A transfer and its world. `target` is the node of its database, and `source` that of its uploads."""
 
     def __init__(self, app: Application, case: str, source: Machine, target: Machine, **fields: Any) -> None:
         self.app, self.case, self.source, self.target, self.fields = app, case, source, target, fields
@@ -86,21 +88,22 @@ class Trial:
         return transfer
 
 
-def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
-    inherited = repository_of_a_lost_swarm() if case == "rebuild" else None
-
-    async def main(app: Application) -> None:
+@asynccontextmanager
+async def planned_trial(case: str) -> AsyncIterator[Trial]:
+    """The world of a case, just before its transfer."""
+    async with formed_application() as app:
         if case == "live":
             app.policy["while"] = "running"
         elif case == "routine":
             app.policy["while"] = "frozen"
-        await (app.inherit(inherited) if inherited else app.open())
+        is_rebuild = case == "rebuild"
+        await (app.inherit(repository_of_a_lost_swarm()) if is_rebuild else app.open())
         await app.let_machines_stay_dead()
         if case == "routine":
             app.sim.node_endpoints["managers"] = "ssh://{hostname}"
-        source, target = app.sim.world.group("workers") if inherited else (app.home(UPLOADS), app.home(DATA))
+        source, target = app.sim.world.group("workers") if is_rebuild else (app.home(UPLOADS), app.home(DATA))
         fields: dict[str, Any] = {"force": True}
-        if inherited:
+        if is_rebuild:
             fields = {"fill": ((DATA, target.host.node_id), (UPLOADS, source.host.node_id))}
         elif case not in ("backup", "live"):
             await app.back_up_and_go_on()
@@ -110,12 +113,20 @@ def run_trial(case: str, test: Callable[[Trial], Awaitable[None]]) -> None:
             app.sim.world.stop(target)
             await app.sim.clock.sleep(30)
             target, fields["node"] = source, source.id
-        trial = Trial(app, case, source, target, **fields)
-        await app.start(trial.kind, **fields)
-        assert app.core.sets.records.unfinished()[0].has_files_beside_dumps == (case == "routine")
+        yield Trial(app, case, source, target, **fields)
+
+
+def run_trial(case: str, test: Callable[[Trial], Awaitable[None]], run: Callable[..., None] = run_in_fork) -> None:
+    """Start the case's transfer, and run the test."""
+    if case == "rebuild":
+        repository_of_a_lost_swarm()  # it is cached from here on, and needs a loop of its own
+
+    async def start_and_test(trial: Trial) -> None:
+        await trial.app.start(trial.kind, **trial.fields)
+        assert trial.app.core.sets.records.unfinished()[0].has_files_beside_dumps == (case == "routine")
         await test(trial)
 
-    with_application(main)()
+    run(start_and_test, planned_trial, case)
 
 
 @pytest.mark.parametrize(
@@ -241,4 +252,4 @@ def test_the_checks_notice_a_wrong_order(
 
     monkeypatch.setattr(module, name, mutant)
     with pytest.raises(AssertionError, match=r"rows lack their uploads|torn or empty"):
-        run_trial(case, test)
+        run_trial(case, test, run_in_world)
