@@ -87,7 +87,7 @@ from skep.planner.volumes.pins import (
 from skep.planner.volumes.sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
 from skep.ports import Engine
 from skep.service_updates import send_update
-from skep.store.documents import decode, encode, pin_path, spec_of
+from skep.store.documents import decode, decode_pin, encode, pin_path, spec_of
 
 LOOK_S = 15.0
 """Time for a node's engine to list its volumes. It includes a login."""
@@ -169,7 +169,7 @@ class Pins:
 
     async def stored(self, cluster: str) -> dict[str, Pin]:
         """The cluster's records, by volume. This calls no engine."""
-        pins = (decode(Pin, entry.value) for entry in await self._store.list(pin_path(cluster)))
+        pins = (decode_pin(entry.value) for entry in await self._store.list(pin_path(cluster)))
         return {pin.volume: pin for pin in pins}
 
     async def read(

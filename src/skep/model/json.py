@@ -11,24 +11,30 @@ RawJson = NewType("RawJson", bytes)
 
 NULL = RawJson(b"null")
 
+# A test for an abstract class takes several times as long, so the usual types come first.
+_OBJECT = (dict, Mapping)
+_ARRAY = (list, Sequence)
+
 
 def value_at(value: Json, *path: str) -> Json:
     """The value at a path of keys, or None if the path does not exist."""
     for key in path:
-        value = value.get(key) if isinstance(value, Mapping) else None
+        if value is None or not isinstance(value, _OBJECT):
+            return None
+        value = value.get(key)
     return value
 
 
 def object_at(value: Json, *path: str) -> JsonObject:
     """The object at a path of keys, or an empty object if there is none."""
     found = value_at(value, *path)
-    return found if isinstance(found, Mapping) else {}
+    return found if found is not None and isinstance(found, _OBJECT) else {}
 
 
 def list_at(value: Json, *path: str) -> Sequence[Json]:
     """The array at a path of keys, or an empty one if there is none."""
     found = value_at(value, *path)
-    return found if isinstance(found, Sequence) and not isinstance(found, str) else ()
+    return found if found is not None and isinstance(found, _ARRAY) and not isinstance(found, str) else ()
 
 
 def without(fields: JsonObject, *names: str) -> dict[str, Json]:

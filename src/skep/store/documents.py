@@ -41,7 +41,7 @@ from skep.model.stack_backups.stack_transfers import StoredStackTransfers
 from skep.model.stacks.delivery import Delivery
 from skep.model.state import ActionFailure, AdoptedContainers, ClusterState, Event, Record, Revision, ServiceImage
 from skep.model.swarm.nodes import DataDrain
-from skep.model.text_cache import cache_while_kept
+from skep.model.text_cache import cache_recent, cache_while_kept
 from skep.model.unsaved import UnsavedRecord
 from skep.model.views.overview import ProblemView
 from skep.model.volume_backups.transfers import StoredTransfers
@@ -474,6 +474,18 @@ def decode(kind: type[T], value: bytes) -> T:
         return msgspec.json.decode(stored.body, type=kind)
     except ValueError as error:  # msgspec's errors, and invalid UTF-8
         raise RefusedError(f"the store holds a document that can't be read: {error}") from error
+
+
+@cache_recent
+def decode_pin(value: bytes) -> Pin:
+    """Decode a pin. Each observation of a volume reads all pins of its cluster."""
+    return decode(Pin, value)
+
+
+@cache_recent
+def decode_cluster(value: bytes) -> ClusterState:
+    """Decode a cluster's document. It is read before each call of a manager."""
+    return decode(ClusterState, value)
 
 
 def decode_spec(key: Key, value: bytes) -> SpecDocument:

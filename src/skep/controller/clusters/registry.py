@@ -21,7 +21,7 @@ from skep.model.errors import ConflictError, NotFoundError, NotReadyError, Refus
 from skep.model.state import ClusterManager, ClusterState, Role
 from skep.planner.explain.swarm_outage import ManagerFailure, ManagerFault, SwarmOutage, failure_of
 from skep.ports import Clock, Engine, Engines, Store
-from skep.store.documents import SWARMS_PATH, cluster_path, decode, encode, pin_path
+from skep.store.documents import SWARMS_PATH, cluster_path, decode, decode_cluster, encode, pin_path
 from skep.system.logs import log
 
 # --- Clusters and their managers
@@ -161,7 +161,7 @@ class ClusterRegistry:
             return await self._static_state(name)
         stored = await self._store.get(cluster_path(name))
         if stored is not None:
-            return decode(ClusterState, stored.value)
+            return decode_cluster(stored.value)
         names = await self.names()
         raise NotReadyError(
             unplaced(name, names) or await self.elsewhere(name) or f"cluster {name} has no managers yet"

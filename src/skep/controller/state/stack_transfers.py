@@ -31,7 +31,10 @@ class StackTransferRecords:
         self._documents = Documents(store, STACK_TRANSFERS_PATH, StoredStackTransfers)
         self._lock = asyncio.Lock()
         self._progress: dict[str, StackTransfer] = {}
+        self._shown: dict[str, StackTransferRecord] = {}
+        """The results of `of` since the stack's last change."""
         self.listeners = self._documents.listeners
+        self.listeners.append(lambda stack: self._shown.pop(stack, None))
         self.load = self._documents.load
 
     async def change(
@@ -56,6 +59,7 @@ class StackTransferRecords:
     def show(self, transfer: StackTransfer) -> None:
         """Keep the message and the bytes of an active transfer, without storing them."""
         self._progress[transfer.stack] = transfer
+        self._shown.pop(transfer.stack, None)
 
     def document(self, stack: str) -> StoredStackTransfers:
         return self._documents.known.get(stack) or StoredStackTransfers(stack)
@@ -75,6 +79,13 @@ class StackTransferRecords:
 
     def of(self, stack: str) -> StackTransferRecord:
         """The stack's transfers as users see them: with their progress, and without their steps."""
+        if stack not in self._documents.known:
+            return self._record(stack)
+        if stack not in self._shown:
+            self._shown[stack] = self._record(stack)
+        return self._shown[stack]
+
+    def _record(self, stack: str) -> StackTransferRecord:
         document = self.document(stack)
         is_repository_lost = bool(document.lost_with)
         return StackTransferRecord(

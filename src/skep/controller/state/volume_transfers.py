@@ -177,7 +177,10 @@ class TransferRecords:
         """The kept transfers of the stack's volumes as a whole, with their progress."""
         documents = (document for document in self._documents.known.values() if document.cluster == cluster)
         found = (stored for document in documents for stored in document.transfers if stored.transfer.stack == stack)
-        return [replace(stored, transfer=self._shown(stored.transfer)) for stored in found]
+        return [
+            replace(stored, transfer=self._shown(stored.transfer)) if stored.transfer.is_active else stored
+            for stored in found
+        ]
 
     def restores(self, cluster: str) -> list[StoredTransfer]:
         """The kept restores, oldest first."""

@@ -5,7 +5,7 @@ overrules the store: a node's label comes first, then the stored pin, then the n
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from skep.model.docker.engine import WANTED_STATES, Node, Service, Task
 from skep.model.swarm.nodes import address_of
@@ -29,13 +29,18 @@ class SwarmData:
     services: Sequence[Service]
     tasks: Sequence[Task]
     pins: Mapping[str, Pin]
+    _users: dict[str, list[Service]] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def node(self, id: str) -> Node | None:
         return next((node for node in self.nodes if node.id == id), None)
 
     def users(self, volume: str) -> list[Service]:
         """The services that mount the volume."""
-        return [service for service in self.services if volume in local_volumes(service.spec)]
+        if not self._users:  # each spec is read once, and not once for each volume
+            for service in self.services:
+                for name in local_volumes(service.spec):
+                    self._users.setdefault(name, []).append(service)
+        return [*self._users.get(volume, ())]
 
     def tasks_of(self, service: Service) -> list[Task]:
         return [task for task in self.tasks if task.service_id == service.id]
