@@ -208,19 +208,19 @@ class Orchestrator:
 
     def _begin(self, service: SimService) -> None:
         """With an update that was accepted: until then the Swarm says nothing of it."""
-        if service.begins_s:
-            self._misplace(service)
+        if not service.begins_s:
+            return
+        self._misplace(service)
         given_up = any(template != service.template for _, template in service.given_up)
         # A job's task keeps its slot after it has ended, so replacing it is an update too.
         newest = {slot_of(service, task): task for task in service.tasks if service.once}
         held = [task for task in newest.values() if task.desired != "remove" and service.replicas]
         held += [task for task in service.tasks if task.wanted]
         dirty = given_up or any(task.template != service.template for task in held)
-        if service.begins_s and dirty:
+        if dirty:
             service.update_state, service.update_message = "updating", "update in progress"
             service.update_began_s = self._kernel.clock.wall_s()
-        if service.begins_s:
-            self._use_existing(service)
+        self._use_existing(service)
         service.begins_s = 0.0
 
     def _use_existing(self, service: SimService) -> None:

@@ -5,7 +5,7 @@ import pickle
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, fields
-from functools import cache
+from functools import cache, cached_property
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
@@ -99,7 +99,7 @@ class SimService:
     _template: tuple[Any, str] = (None, "")
     """A copy of the TaskTemplate, and its text."""
 
-    @property
+    @cached_property
     def name(self) -> str:
         return str(self.spec["Name"])
 

@@ -30,6 +30,8 @@ class Gate:
         self._world, self._crash_at = world, crash_at
         self._open = asyncio.Event()
         self._open.set()
+        self._was_disturbed = False
+        """Whether it was ever paused or has died. Until then, `through` need not call `_pass`."""
         self._spent: WeakKeyDictionary[asyncio.Task[object], str] = WeakKeyDictionary()
         self.dead = asyncio.Event()
         self.superseded = False
@@ -37,12 +39,14 @@ class Gate:
 
     def pause(self) -> None:
         """SIGSTOP: calls on their way arrive, nothing else goes on."""
+        self._was_disturbed = True
         self._open.clear()
 
     def go_on(self) -> None:
         self._open.set()
 
     def die(self) -> None:
+        self._was_disturbed = True
         self.dead.set()
         self._open.set()
 
@@ -54,7 +58,8 @@ class Gate:
         self._crash_at = 0
 
     async def through(self, name: str, call: Callable[[], Awaitable[T]], *, act: bool) -> T:
-        await self._pass()
+        if self._was_disturbed:
+            await self._pass()
         number = 0
         if act:
             self.acts += 1
@@ -62,13 +67,15 @@ class Gate:
             self._may_act(name)
         if number and number == self._crash_at:
             self.die()
-        await self._pass()
+        if self._was_disturbed:
+            await self._pass()
         try:
             return await call()
         finally:
             if number and -number == self._crash_at:
                 self.die()
-            await self._pass()
+            if self._was_disturbed:
+                await self._pass()
 
     async def sleep(self, clock: SimClock, seconds: float) -> None:
         await self._pass()
