@@ -11,6 +11,7 @@ from typing import Any
 from skep import __version__
 from skep.controller.features.dependencies import Server
 from skep.controller.operations.logs.stream import MergedLog
+from skep.controller.state.sandboxes import Production
 from skep.controller.status.overview.feed import Feed
 from skep.model.alerts import ReceiverAnswer
 from skep.model.disks.cleaning import CleaningView, NodeCleaningView
@@ -257,6 +258,9 @@ class FrontDouble:
     async def list_histories(self) -> tuple[DomainHistoryView, ...]:
         self._ask()
         return self.histories
+
+    async def production(self) -> Production:
+        return Production()
 
     async def request_totals(self) -> tuple[()]:
         return ()

@@ -19,6 +19,7 @@ from skep.controller.sandboxes.rescues import Rescues
 from skep.controller.stack_backups.ages import BackupAgeReader
 from skep.controller.stack_backups.downloads import Downloads
 from skep.controller.state.records import RecordRepository
+from skep.controller.state.sandboxes import Production, production_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Kind
 from skep.store.documents import SpecDocument, spec_of
@@ -113,6 +114,10 @@ class ControlPlane:
     @property
     def rescues(self) -> Rescues:
         return self._features.sandboxes.rescues
+
+    async def production(self) -> Production:
+        """List the site without its sandboxes."""
+        return await production_of(self.catalog)
 
     def is_ready(self) -> bool:
         """Whether this is the active controller, which holds the current term."""

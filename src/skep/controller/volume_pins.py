@@ -18,7 +18,7 @@ from skep.controller.clusters import service_pages
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.state.events import EventLog
 from skep.controller.state.leader_store import LeaderStore
-from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.sandboxes import production_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import policy_of
 from skep.controller.state.stack_workloads import scaled_count, wanted_workloads
@@ -540,7 +540,7 @@ class Pins:
         self, user: VolumeUser, volume: str, specs: Sequence[WorkloadSpec]
     ) -> BackupPolicy | None:
         """The policy whose repository may have a new volume's data. A sandbox always starts empty, so it has none."""
-        if user.spec.stack and sandbox_of(await self._catalog.get(Key(Kind.STACK, user.spec.stack.stack))):
+        if not (await production_of(self._catalog)).has(Kind.WORKLOAD, user.spec.name):
             return None
         return (await self.policies(user.cluster, specs)).get(volume)
 

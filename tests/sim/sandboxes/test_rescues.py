@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from skep.api.routes.metrics import MetricsSample, exposition
+from skep.api.routes.metrics import exposition, sample_of
 from skep.model.app_jobs import OWNER_LABEL
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key
@@ -283,7 +283,7 @@ async def test_a_rescue_is_in_no_checkup_and_no_metric(app: Application) -> None
     await backed_up(app)
     await rescued(app)
     assert [spec.name for spec in await app.core.doctor.workloads("managers")] == ["shop_db", "shop_web"]
-    text = exposition(MetricsSample(app.core.server.info, True, await app.core.status.views(None))).decode()
+    text = exposition(await sample_of(app.core)).decode()
     assert 'name="shop_db"' in text
     assert "rescue" not in text
 

@@ -6,8 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from skep.controller.alerts.results import ResultFinder
 from skep.controller.volume_backups.searches import FRESH_S
+from skep.model.alerts import Topic
 from skep.model.sandboxes import SANDBOXES_NETWORK
+from skep.model.state import Event
 from tests.fakes.restic import Content, SimSnapshot
 from tests.installation.folders import contents, record_builds_in
 from tests.sim.installation.roads import losses_in
@@ -94,6 +97,19 @@ def test_a_failing_one_is_no_problem(site: SandboxSite) -> None:
     assert site.admin.problems() == problems
     assert "staging" in site.stacks()
     assert "staging" not in str(site.admin.site.sim.senders.accepted("ops"))
+
+
+def test_its_runs_and_deploys_send_no_notice(site: SandboxSite) -> None:
+    site.deploy()
+    core = site.admin.site.core
+    finder = ResultFinder(core.catalog, core.observations, core.builds.commits)
+    events = [
+        Event(seq=1, at_s=1.0, key=key, reason=reason, message="")
+        for stack in ("shop", "staging")
+        for key, reason in ((f"workload/{stack}_db", "RunFailed"), (f"stack/{stack}", "DeployFailed"))
+    ]
+    found, _ = site.admin.run(finder.find(tuple(Topic), events, (), 1.0))
+    assert [notice.key for notice in found] == ["workload/shop_db", "stack/shop"]
 
 
 @pytest.mark.guard

@@ -19,6 +19,7 @@ from skep.controller.control_plane import ControlPlane
 from skep.model.domains.requests import RequestTotals
 from skep.model.domains.urls import UrlState
 from skep.model.leadership import LeaderView
+from skep.model.spec import Kind
 from skep.model.views.views import ClusterView, Info, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
@@ -59,21 +60,23 @@ def metrics_router(plane: ControlPlane, leadership: Leadership | None) -> APIRou
     async def metrics() -> Response:
         """All metrics in the Prometheus text format."""
         async with turn:
-            sample = replace(await _sample(plane), leader=leadership.view() if leadership else None)
+            sample = replace(await sample_of(plane), leader=leadership.view() if leadership else None)
             text = await asyncio.to_thread(exposition, sample)
         return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
     return router
 
 
-async def _sample(plane: ControlPlane) -> MetricsSample:
+async def sample_of(plane: ControlPlane) -> MetricsSample:
     """Collect the data for one scrape. A server that is not ready reports only on itself."""
     info = plane.server.info
     status = plane.status
     if not plane.is_ready():
         return MetricsSample(info)
-    sample = MetricsSample(info, True, await status.views(None), await status.clusters(), await newest_event(status))
-    return replace(sample, requests=await plane.requests.totals())
+    production = await plane.production()
+    views = tuple(view for view in await status.views(None) if production.has(view.kind, view.name))
+    requests = tuple(one for one in await plane.requests.totals() if production.has(Kind.WORKLOAD, one.service))
+    return MetricsSample(info, True, views, await status.clusters(), await newest_event(status), requests=requests)
 
 
 def exposition(sample: MetricsSample) -> bytes:
@@ -98,7 +101,7 @@ class _SampleCollector(Collector):
         if sample.leader:
             yield from _of_leadership(sample.leader)
         if sample.ready:
-            yield from _of_keys(tuple(view for view in sample.keys if not view.sandbox))
+            yield from _of_keys(sample.keys)
             yield from _of_domains(sample.keys)
             yield from _of_requests(sample.requests)
             yield from _of_clusters(sample.clusters)

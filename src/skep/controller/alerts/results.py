@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from skep.controller.loop.observations import Observations
 from skep.controller.state.build_commits import BuildCommits
 from skep.controller.state.revisions import attribution
-from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.sandboxes import production_of
 from skep.controller.state.specs import SpecCatalog
 from skep.model.alerts import Notice, Topic
 from skep.model.spec import Key
@@ -36,6 +36,7 @@ class ResultFinder:
 
         `deploying` has those keys from the previous call.
         """
+        events = await self._of_production(events)
         found = [_notice(event) for event in events if event.reason in _RUNS and Topic.JOBS in on]
         if Topic.DEPLOYS not in on:
             return found, []
@@ -57,6 +58,12 @@ class ResultFinder:
                     unfinished.append(key)
         return found, unfinished
 
+    async def _of_production(self, events: Sequence[Event]) -> list[Event]:
+        if not events:
+            return []
+        left_out = {f"{kind}/{name}" for kind, name in (await production_of(self.catalog)).left_out}
+        return [event for event in events if event.key not in left_out]
+
     async def _label(self, revision: Revision | None) -> str:
         """The start of a notice about this revision, such as `commit 1a2b3c4d5e6f, sent by Ann: `. May be empty."""
         if revision is None:
@@ -70,10 +77,10 @@ class ResultFinder:
     async def _applied(self, key: str) -> SpecDocument | None:
         """The stored spec of an object that a user has applied.
 
-        None for an object that is being deleted, for a sandbox, and for a service, whose stack speaks for it.
+        None for an object that is being deleted, and for a service, whose stack speaks for it.
         """
         document = await self.catalog.get(Key.parse(key))
-        if not document or not document.history or document.removed or document.owner or sandbox_of(document):
+        if not document or not document.history or document.removed or document.owner:
             return None
         return document
 

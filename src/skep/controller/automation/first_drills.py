@@ -10,8 +10,9 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.maintenance.blocks import MaintenanceBlocks
 from skep.controller.stack_backups.plans import StackTransferPlanner
 from skep.controller.stack_backups.transfers import StackTransfers
-from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.sandboxes import production_of
 from skep.controller.state.stack_history import is_deploy_open
+from skep.model.spec import Kind
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.planner.stack_backups.records import undrilled_set
 
@@ -49,7 +50,9 @@ class FirstDrills:
         document = await self._planner.document(stack)
         record = self._records.of(stack)
         backup = undrilled_set(record)
-        if backup is None or document is None or document.fault or sandbox_of(document):
+        if backup is None or document is None or document.fault:
+            return None
+        if not (await production_of(self._planner.cluster_volumes.catalog)).has(Kind.STACK, stack):
             return None
         is_held = self._planner.jobs.pause.is_on or self._holds.of_backup(backup.cluster)
         if record.active or is_deploy_open(document) or is_held:

@@ -103,9 +103,9 @@ class Builds:
         static = self.parts.static
         return not static.has(cluster) or (await static.snapshot(cluster)).kind not in _WITHOUT_NODES
 
-    async def users(self) -> dict[str, list[SpecDocument]]:
-        """By cluster, the stacks and workloads whose present specs name builds."""
-        documents = await self.parts.catalog.list()
+    async def users(self, among: Sequence[SpecDocument] | None = None) -> dict[str, list[SpecDocument]]:
+        """By cluster, the stacks and workloads whose present specs name builds. By default, all stored ones count."""
+        documents = await self.parts.catalog.list() if among is None else among
         users: dict[str, list[SpecDocument]] = {}
         if any(map(builds_of, documents)):
             for document, place in zip(documents, self.parts.topology.places(documents), strict=True):

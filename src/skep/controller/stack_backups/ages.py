@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.state.sandboxes import sandbox_of
+from skep.controller.state.sandboxes import production_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import policy_of
 from skep.controller.state.stack_transfers import StackTransferRecords
@@ -37,7 +37,7 @@ class BackupAgeReader:
     clock: Clock
 
     async def all(self) -> tuple[StackBackupAges, ...]:
-        """The ages for each stack that has data and is no sandbox, in the order of their names."""
+        """The ages for each stack of production that has data, in the order of their names."""
         by_cluster = await self._workloads_with_mounts()
         if by_cluster and self.observations.is_follower:
             await self.pins.transfers.load()
@@ -46,19 +46,18 @@ class BackupAgeReader:
         for cluster, specs in by_cluster.items():
             found += self._of_cluster(cluster, specs, await self._pins_of(cluster))
         documents = await self.catalog.list(Kind.STACK)
-        sandboxes = {document.key.name for document in documents if sandbox_of(document)}
         policies = {document.key.name: policy_of(document) for document in documents}
         keeping = {name for name, policy in policies.items() if policy and policy.implied and policy.keep is None}
-        found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found if ages.stack not in sandboxes]
+        found = [replace(ages, keeps_all=ages.stack in keeping) for ages in found]
         await self.unsaved.documents.load()
         finds = (find for record in self.unsaved.documents.known.values() for find in record.finds)
         return tuple(with_unsaved_data(found, finds))
 
     async def _workloads_with_mounts(self) -> Mapping[str, Sequence[WorkloadSpec]]:
-        """These workloads by their cluster. Empty if there is no stack."""
+        """These workloads of production by their cluster. Empty if there is no stack."""
         if not await self.catalog.list(Kind.STACK):
             return {}
-        documents = [document for document in await self.catalog.list() if not document.fault]
+        documents = [document for document in (await production_of(self.catalog)).documents if not document.fault]
         clusters = {place.key: place.cluster for place in self.topology.places(documents)}
         found = defaultdict(list)
         for spec in (spec_of(document.spec) for document in documents if not document.removed):

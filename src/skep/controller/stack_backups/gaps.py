@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.state.released_builds import released_builds
+from skep.controller.state.sandboxes import production_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.builds.build_views import KnownBuild
@@ -20,7 +21,7 @@ from skep.model.stack_backups.gaps import Gap, GapKind
 from skep.model.volume_backups.transfers import Transfer
 from skep.model.volumes.volumes import Pin
 from skep.planner.render.service_spec import image_of
-from skep.planner.stack_backups.gaps import ClusterContents, gaps, unsaved_builds, without_sandboxes
+from skep.planner.stack_backups.gaps import ClusterContents, gaps, unsaved_builds
 from skep.planner.volumes.sites import SwarmData
 from skep.store.documents import spec_of
 
@@ -46,7 +47,7 @@ class GapFinder:
 
     async def of(self, cluster: str, data: SwarmData) -> tuple[Gap, ...]:
         """All gaps of a Swarm, the worst kinds first."""
-        contents = without_sandboxes(await self._declared(cluster))
+        contents = await self._declared(cluster)
         # A deploy adds the digest if a registry has the image. So an image without one may exist only on the nodes.
         without_digest = {service.name for service in data.services if "@" not in image_of(service.spec)}
         contents = replace(
@@ -76,11 +77,11 @@ class GapFinder:
 
     async def workloads(self, cluster: str) -> Sequence[WorkloadSpec]:
         """The cluster's workloads outside sandboxes, as the store declares them."""
-        return without_sandboxes(await self._declared(cluster)).workloads
+        return (await self._declared(cluster)).workloads
 
     async def _declared(self, cluster: str) -> ClusterContents:
-        """The cluster's stacks and workloads, as the store declares them."""
-        documents = [document for document in await self.catalog.list() if not document.fault]
+        """The cluster's stacks and workloads outside sandboxes, as the store declares them."""
+        documents = [document for document in (await production_of(self.catalog)).documents if not document.fault]
         keys_here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
         stacks = []
         workloads: list[WorkloadSpec] = []

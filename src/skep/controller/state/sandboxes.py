@@ -1,6 +1,7 @@
-"""Recognises sandboxes among the stored stacks."""
+"""Recognises sandboxes among the stored stacks, and lists the site without them."""
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import since_deletion, stack_of
@@ -47,10 +48,34 @@ async def has_test_data(catalog: SpecCatalog, stack: str) -> bool:
     return False
 
 
-async def sandboxed(catalog: SpecCatalog) -> set[Subject]:
-    """All sandboxes, with their workloads and volumes."""
-    documents = await catalog.list(Kind.STACK)
-    return {subject for document in documents if sandbox_of(document) for subject in _subjects(document)}
+@dataclass(frozen=True, slots=True)
+class Production:
+    """The site without its sandboxes. Backups, drills, problems, alerts and metrics go by this listing alone.
+
+    documents: the stored specs of all kinds, sorted by key.
+    left_out: the sandboxes, with their workloads and volumes.
+    """
+
+    documents: tuple[SpecDocument, ...] = ()
+    left_out: frozenset[Subject] = frozenset()
+
+    def has(self, kind: str, name: str) -> bool:
+        """Whether an object or volume belongs to no sandbox. It need not exist."""
+        return (kind, name) not in self.left_out
+
+
+async def production_of(catalog: SpecCatalog) -> Production:
+    """List the site without its sandboxes."""
+    documents = await catalog.list()
+    sandboxes = [document for document in await catalog.list(Kind.STACK) if sandbox_of(document)]
+    if not sandboxes:
+        return Production(documents)
+    names = {sandbox.key.name for sandbox in sandboxes}
+    left_out = {subject for sandbox in sandboxes for subject in _subjects(sandbox)}
+    # These include the services that a sandbox's file no longer has.
+    left_out.update((own.key.kind, own.key.name) for own in documents if own.owner and own.owner.stack in names)
+    kept = tuple(document for document in documents if (document.key.kind, document.key.name) not in left_out)
+    return Production(kept, frozenset(left_out))
 
 
 def _subjects(document: SpecDocument) -> Iterator[Subject]:

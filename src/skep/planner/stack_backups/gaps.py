@@ -15,7 +15,7 @@ from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.model.docker.images import registry_host
 from skep.model.formats.addresses import normal_address
 from skep.model.restic.restic import Repository
-from skep.model.spec import Key, Kind, Mount, StackSpec, WorkloadSpec
+from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
 from skep.model.stack_backups.gaps import Gap, GapKind
 from skep.model.volumes.volumes import Pin, backup_policies, is_on_disk
 from skep.planner.builds import builds_in
@@ -53,24 +53,12 @@ class ClusterContents:
 
 def gaps(contents: ClusterContents) -> tuple[Gap, ...]:
     """Each gap once, the worst kinds first."""
-    contents = without_sandboxes(contents)
     users: defaultdict[Gap, set[str]] = defaultdict(set)
     for gap, service in (*_mounts(contents), *_objects(contents), *_images(contents)):
         users[gap].add(service)
     found = [replace(gap, services=tuple(sorted(services))) for gap, services in users.items()]
     found += [*_repositories(contents), *map(_foreign, contents.foreign)]
     return tuple(sorted(found, key=lambda gap: ([*GapKind].index(gap.kind), gap.name)))
-
-
-def without_sandboxes(contents: ClusterContents) -> ClusterContents:
-    """The contents that are meant to come back."""
-    names = {stack.name for stack in contents.stacks if stack.contents.sandbox}
-    return replace(
-        contents,
-        stacks=[stack for stack in contents.stacks if stack.name not in names],
-        workloads=[spec for spec in contents.workloads if not (spec.stack and spec.stack.stack in names)],
-        foreign=[key for key in contents.foreign if not (key.kind is Kind.STACK and key.name in names)],
-    )
 
 
 def unsaved_builds(

@@ -13,7 +13,7 @@ from typing import TypeVar
 from skep.controller.loop.observations import Observations
 from skep.controller.loop.supervisor import Attempt
 from skep.controller.state.events import EventLog
-from skep.controller.state.sandboxes import Subject, sandboxed
+from skep.controller.state.sandboxes import Production, production_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.status.overview.feed import Feed
 from skep.controller.status.overview.nodes import cluster_nodes, cluster_summary, group_nodes, with_disk
@@ -139,7 +139,7 @@ class Monitor:
         self._has_updated = False
         self._other_problems: dict[str, Sequence[ProblemView]] = {}
         self._old_copies: dict[tuple[str, str], tuple[OldCopy, ...]] = {}  # by cluster and volume
-        self._sandboxed: set[Subject] = set()
+        self._production = Production()
         self._down: dict[str, tuple[str, ...]] = {}
         """The pinned volumes of each node that is down, by the ID of its problem."""
         self.backups_of: Callable[[str], Awaitable[ClusterBackups]] = _no_backups
@@ -382,7 +382,7 @@ class Monitor:
         """Publish a new version. A key stays queued until its turn, so a cancelled request loses no change."""
         async with self._updating:
             with self._isolated("nodes"):
-                self._sandboxed = await sandboxed(self._catalog)
+                self._production = await production_of(self._catalog)
                 await self._update_objects(Kind.GROUP)
                 await self._update_nodes()
             with self._isolated("problems"):
@@ -501,15 +501,15 @@ class Monitor:
         for (name, volume), copies in self._old_copies.items():
             if reader := self._readers.get(name):
                 found += copy_problems(name, volume, copies, reader.nodes)
-        found = [problem for problem in found if (problem.kind, problem.name) not in self._sandboxed]
-        groups_first = sorted(self._troubled.values(), key=lambda summary: not summary.groups)
+        found = [problem for problem in found if self._production.has(problem.kind, problem.name)]
+        groups_first = sorted(self._troubled_in_production().values(), key=lambda summary: not summary.groups)
         async for summary in self._paced(groups_first):
             found += summary.side_problems
             if summary.symptom:
                 causes.add(summary.symptom)
         stale = {cluster.id for cluster in outages}
         async for key, summary in self._paced(self._objects.items() if stale else ()):
-            if summary.cluster in stale and not summary.symptom and (key.kind, key.name) not in self._sandboxed:
+            if summary.cluster in stale and not summary.symptom and self._production.has(key.kind, key.name):
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found = [*map(self.trace_to_commit, found)]
         caused = (self.trace_to_commit(self.excuse(problem, self.previous(problem))) for problem in causes.problems())
@@ -521,6 +521,9 @@ class Monitor:
         incidents = causes.incidents()
         self._problems = problems
         self._incidents = incidents
+
+    def _troubled_in_production(self) -> dict[Key, ObjectSummary]:
+        return {key: summary for key, summary in self._troubled.items() if self._production.has(key.kind, key.name)}
 
     def _circumstances(self, problems: Iterable[ProblemView]) -> Circumstances:
         keys = (Key(Kind.WORKLOAD, name) for problem in problems for name in problem.services)
@@ -556,7 +559,7 @@ class Monitor:
                 name for name, backup in good.items() if node_id(problem.cluster, backup.source_id) == problem.subject
             )
             is_engine = problem.reason in ("EngineUnreachable", "EngineLost")
-            pinned = (name for name in self._down[problem.id] if ("volume", name) not in self._sandboxed)
+            pinned = (name for name in self._down[problem.id] if self._production.has("volume", name))
             volumes = tuple(saved if is_engine else pinned)
             return advised_node(problem, volumes, self._waiting(problem.cluster), backups, wall_s)
         if problem.reason == "WaitingForVolume" and (trouble := self._volume_trouble(Key.parse(problem.id))):
@@ -565,7 +568,7 @@ class Monitor:
 
     def _waiting(self, cluster: str) -> list[VolumeTrouble]:
         """The troubles of all workloads in a cluster that wait for volumes whose node is gone."""
-        keys = (key for key, summary in self._troubled.items() if summary.cluster == cluster)
+        keys = (key for key, summary in self._troubled_in_production().items() if summary.cluster == cluster)
         return [*filter(None, map(self._volume_trouble, keys))]
 
     def _volume_trouble(self, key: Key) -> VolumeTrouble | None:

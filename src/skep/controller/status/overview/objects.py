@@ -73,10 +73,7 @@ def tasks_of(seen: LastReconcile | None) -> Sequence[Task]:
 def summarise(
     state: ObjectState, before: ObjectSummary, replicas: list[ReplicaFacts], has_cluster: bool, now: Now
 ) -> ObjectSummary:
-    """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`.
-
-    A sandbox and its services have no problems.
-    """
+    """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`."""
     view = state.view
     seen = state.seen
     spec = spec_of(state.document.spec)
@@ -107,8 +104,6 @@ def summarise(
         summary.places = tuple(places_of(view.cluster, replicas))
         summary.services = (_service(state, spec, summary.replicas),)
         shortfalls = _shortfalls(replicas, before)
-    if view.sandbox:
-        return summary
     problems = object_problems(_facts(state, shortfalls, has_cluster, now))
     main = next((problem for problem in problems if problem.id == view.key), None)
     summary.side_problems = tuple(problem for problem in problems if problem is not main)
