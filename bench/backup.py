@@ -26,6 +26,7 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
+from urllib.parse import urlencode
 
 from tests.e2e.machine import docker
 from tests.e2e.shop import create_secret
@@ -51,13 +52,18 @@ REPOSITORY = "bench"
 
 @dataclass(frozen=True)
 class Shop:
-    """The deployed stack. `database` is the ID of PostgreSQL's container on the worker."""
+    """The deployed stack."""
 
     skep: Skep
     manager: Path
     worker: Node
-    database: str
     server: restic.RestServer
+
+    @property
+    def database(self) -> str:
+        """The ID of PostgreSQL's container on the worker. A restore replaces it."""
+        [container] = ask(self.worker.socket, "/containers/json?" + urlencode({"filters": '{"name": ["shop_db"]}'}))
+        return str(container["Id"])
 
     def sql(self, statement: str) -> str:
         return docker(self.worker.socket, "exec", self.database, "psql", "-Atc", statement)
@@ -97,9 +103,8 @@ def deployed() -> Iterator[Shop]:
         file = Path(__file__).with_suffix(".yaml")
         skep.run("stack", "deploy", "-c", str(file), "--resolve-image=never", "--wait", "shop")
         worker = node_of(world, *world.machines("workers"))
-        database = docker(worker.socket, "ps", "--quiet", "--filter=name=shop_db").strip()
         docker(worker.socket, "volume", "create", "dumps")
-        shop = Shop(skep, world.manager(), worker, database, server)
+        shop = Shop(skep, world.manager(), worker, server)
         shop.sql("CREATE TABLE orders (note text)")
         yield shop
 
