@@ -87,6 +87,7 @@ class JobWork(Generic[Stored]):
         if stage != self.stage:
             self.stage = stage
             self.done_bytes = 0
+            self._tasks = None
             self.stage_s = self.clock.monotonic_s()
             self.progress_s = self.stage_s
 
