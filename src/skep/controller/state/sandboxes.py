@@ -67,13 +67,16 @@ class Production:
 async def production_of(catalog: SpecCatalog) -> Production:
     """List the site without its sandboxes."""
     documents = await catalog.list()
-    sandboxes = [document for document in await catalog.list(Kind.STACK) if sandbox_of(document)]
+    stacks = [document for document in await catalog.list(Kind.STACK) if not document.fault]
+    sandboxes = [document for document in stacks if sandbox_of(document)]
     if not sandboxes:
         return Production(documents)
     names = {sandbox.key.name for sandbox in sandboxes}
     left_out = {subject for sandbox in sandboxes for subject in _subjects(sandbox)}
     # These include the services that a sandbox's file no longer has.
     left_out.update((own.key.kind, own.key.name) for own in documents if own.owner and own.owner.stack in names)
+    # An earlier skep may have let a sandbox mount a volume of production, whose problems must still be reported.
+    left_out.difference_update(*(_subjects(stack) for stack in stacks if stack.key.name not in names))
     kept = tuple(document for document in documents if (document.key.kind, document.key.name) not in left_out)
     return Production(kept, frozenset(left_out))
 
