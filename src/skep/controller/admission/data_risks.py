@@ -22,8 +22,9 @@ from skep.model.spec import Kind, WorkloadSpec
 from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
 from skep.model.views.views import ApplyOptions
 from skep.model.volumes.volumes import Pin, VolumeSwap, VolumeUse, is_local, kept_volumes
+from skep.planner.stacks.brokers import rename_risks
 from skep.planner.unsaved.settlements import Verdict
-from skep.planner.volumes.database_moves import database_moves
+from skep.planner.volumes.paths import path_changes
 from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
 from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
@@ -52,13 +53,14 @@ class DataRisks:
             return [*second_writer_risks(spec, None)]
         before = next((old for old in await self.pins.declared(cluster) if old.name == spec.name), None)
         logins = await self.logins.refused([spec], [before] if before else [], {})
-        moves = [*database_moves(before, spec)] if before else []
+        paths = path_changes([before], [spec]) if before else []
         return [
             *(change.risk for change in logins),
             *await self.versions.risks(DatabaseChange(cluster, [spec])),
             *second_writer_risks(spec, before),
-            *(move.risk(spec) for move in moves),
-            *(await self.unmounts(cluster, before, spec, {move.mount.source for move in moves}) if before else ()),
+            *(change.risk for change in paths),
+            *(rename_risks(before, spec, before.hostname) if before else ()),
+            *(await self.unmounts(cluster, before, spec, {change.volume for change in paths}) if before else ()),
         ]
 
     async def of_containers(

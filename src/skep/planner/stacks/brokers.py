@@ -69,7 +69,8 @@ def rename_risks(old: WorkloadSpec, new: WorkloadSpec, hostname: str) -> Iterato
         return
     text = f"{new.name} would start empty, because RabbitMQ has named its data {before}, and would look for {after}"
     is_variable = dict(old.env).get(_NODE_NAME) != dict(new.env).get(_NODE_NAME)
-    remedy = f"Keep {_NODE_NAME} as it was" if is_variable else f'Write `hostname: "{hostname}"`'
+    key = "hostname" if new.stack else "Hostname"
+    remedy = f"Keep {_NODE_NAME} as it was" if is_variable else f'Write `{key}: "{hostname}"`'
     yield Risk(RiskKind.BROKER_RENAMED, text, names=(new.name,), remedy=remedy)
 
 

@@ -12,7 +12,6 @@ from skep.model.databases.database_images import major_of, server_in
 from skep.model.databases.databases import SERVERS, DataFolder, data_folder, database_named, has_former_mount, is_within
 from skep.model.databases.servers.postgres import FORMER_DATA, POSTGRES_HOME
 from skep.model.spec import Mount, WorkloadSpec
-from skep.model.stacks.risks import Risk, RiskKind
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.sharing import database_files
 
@@ -24,12 +23,6 @@ class DatabaseMove:
     mount: Mount
     effect: str
     remedy: str
-
-    def risk(self, workload: WorkloadSpec) -> Risk:
-        """The move as a risk of the changed workload."""
-        name = self.mount.source if self.mount.type == "volume" else workload.name
-        path = f"services.{workload.stack.service}.volumes" if workload.stack else ""
-        return Risk(RiskKind.PATH_CHANGED, self.effect, path, (name,), remedy=self.remedy)
 
 
 def database_moves(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[DatabaseMove]:

@@ -63,7 +63,7 @@ def _described_files(contents: StackContents) -> Iterator[str]:
 class PathChange:
     """A change of a service's mount that may leave data behind. `remedy` is the edit that avoids it.
 
-    service, workload: its names in the file and on the cluster.
+    service, workload: its names in the file and on the cluster. `service` is empty outside a stack.
     volume: the source of the old mount, if there was one.
     """
 
@@ -76,14 +76,15 @@ class PathChange:
     @property
     def risk(self) -> Risk:
         name = self.volume if self.volume and not self.volume.startswith("/") else self.workload
-        return Risk(RiskKind.PATH_CHANGED, self.effect, f"services.{self.service}.volumes", (name,), remedy=self.remedy)
+        path = f"services.{self.service}.volumes" if self.service else ""
+        return Risk(RiskKind.PATH_CHANGED, self.effect, path, (name,), remedy=self.remedy)
 
 
 def path_changes(deployed: Sequence[WorkloadSpec], wanted: Sequence[WorkloadSpec]) -> list[PathChange]:
     """The targets that leave a path's or a database's volume, or that get a path's in place of other content.
 
-    Both lists are the workloads of one stack. A new service is compared with those that have left the file, since it
-    may be one of them under another name.
+    Both lists have one workload, or those of one stack. A new service is compared with those that have left the file,
+    since it may be one of them under another name.
     """
     by_name = {spec.name: spec for spec in deployed}
     left = [spec for spec in deployed if all(spec.name != other.name for other in wanted)]
@@ -123,7 +124,8 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Sequence[Mount]) ->
         effect = f"{new.name} would no longer have the data of {data} at {before.target}"
         if after and after.source:
             effect += f", but {'volume ' if after.type == 'volume' else ''}{after.source}"
-        yield _change(new, effect, _remedy(new, before, old_path, new_path), before.source)
+        remedy = _remedy(new, before, old_path, new_path) if new.stack else f"To keep the data, mount {data} there"
+        yield _change(new, effect, remedy, before.source)
 
 
 def _unmounts_database(old: WorkloadSpec, new: WorkloadSpec, before: Mount) -> bool:
@@ -163,8 +165,7 @@ def _of_files(old: WorkloadSpec, new: WorkloadSpec) -> Iterator[PathChange]:
 
 
 def _change(spec: WorkloadSpec, effect: str, remedy: str, volume: str = "") -> PathChange:
-    assert spec.stack is not None
-    return PathChange(spec.stack.service, spec.name, effect, remedy, volume)
+    return PathChange(spec.stack.service if spec.stack else "", spec.name, effect, remedy, volume)
 
 
 def _mount_at(spec: WorkloadSpec, target: str) -> Mount | None:
