@@ -91,12 +91,14 @@ class StackPlanBody(Body):
     rollback_on_failure: bool = False
     cached_images: bool = False
     compose: bool = False
+    no_backup: bool = False
     defaults: Literal[DefaultsName, "stored"] = ""
     accept_loss: AcceptLoss
     fill: FillChoices
 
     def options(self) -> ApplyOptions:
-        return ApplyOptions(Kind.STACK, self.adopt, accepted_losses=tuple(self.accept_loss), fills=self.fill)
+        options = ApplyOptions(Kind.STACK, self.adopt, no_backup=self.no_backup)
+        return replace(options, accepted_losses=tuple(self.accept_loss), fills=self.fill)
 
 
 class StackDeployBody(StackPlanBody):

@@ -1603,6 +1603,7 @@ export interface StackDeployBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
+  noBackup?: boolean;
   defaults?: "" | "0.6" | "stored";
   acceptLoss?: Array<string>;
   fill?: Record<string, string>;
@@ -1667,6 +1668,7 @@ export interface StackPlanBody {
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
   compose?: boolean;
+  noBackup?: boolean;
   defaults?: "" | "0.6" | "stored";
   acceptLoss?: Array<string>;
   fill?: Record<string, string>;
