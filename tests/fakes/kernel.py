@@ -128,8 +128,8 @@ class Kernel:
     def happens(self, chance: float) -> bool:
         return chance > 0 and self.random.random() < chance
 
-    def identity(self, length: int = 25) -> str:
-        return "".join(self.random.choices("abcdefghijklmnopqrstuvwxyz0123456789", k=length))
+    def identity(self, length: int = 25, alphabet: str = "abcdefghijklmnopqrstuvwxyz0123456789") -> str:
+        return "".join(self.random.choices(alphabet, k=length))
 
     async def take(self, seconds: float) -> None:
         """Let an act take its time, and more when it is a slow one."""

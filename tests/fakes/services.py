@@ -596,7 +596,7 @@ class Orchestrator:
         self._kernel.changed(f"service {service.name} {service.update_message}", by_us=False)
 
     def _give_container(self, service: SimService, task: SimTask, node: "SimNode", *, is_skeps: bool) -> None:
-        task.container_id = self._kernel.identity(64)
+        task.container_id = self._kernel.identity(64, "0123456789abcdef")
         if self._kernel.probes and not is_skeps:
             self._kernel.probes.files.start(node.host, service, task)
 

@@ -8,6 +8,7 @@ import io
 import os
 import tempfile
 import termios
+import threading
 from collections.abc import Collection, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppress
@@ -226,9 +227,19 @@ def _routed(stack: str) -> dict[str, Any]:
 
 @contextmanager
 def screen_site(home: Path) -> Iterator[ScreenSite]:
-    """A site without an install. The simulation gets a thread, because the commands run a loop of their own."""
+    """A site without an install.
+
+    The simulation runs on other threads, because the commands have a loop of their own. None of them outlasts its
+    call, so a fork of this process can go on with the site.
+    """
     unused = Path(tempfile.mkdtemp(dir=home))  # the simulation writes a folder of its own
-    with new_site(unused) as admin, ThreadPoolExecutor(1) as thread, pytest.MonkeyPatch.context() as patch:
+    with new_site(unused) as admin, pytest.MonkeyPatch.context() as patch:
         run = admin.run
-        admin.run = lambda work: thread.submit(run, work).result()
+        turn = threading.Lock()
+
+        def run_on_thread(work: Any) -> Any:
+            with turn, ThreadPoolExecutor(1) as thread:
+                return thread.submit(run, work).result()
+
+        admin.run = run_on_thread
         yield ScreenSite(admin, home, patch)

@@ -88,7 +88,7 @@ def run_in_fork(case: Callable[[World], Awaitable[T]], set_up: SetUp[World], *ar
             return world.finish(case)
         finally:
             world.close()
-    return _call_in_fork(partial(_worlds[key].finish, case))
+    return call_in_fork(partial(_worlds[key].finish, case))
 
 
 def close_worlds() -> None:
@@ -97,7 +97,7 @@ def close_worlds() -> None:
         _worlds.popitem()[1].close()
 
 
-def _call_in_fork(call: Callable[[], T]) -> T:
+def call_in_fork(call: Callable[[], T]) -> T:
     """The result of a call in a child process. Its exception or its death fails the test."""
     reading, writing = os.pipe()
     _flush()
