@@ -29,7 +29,7 @@ from skep.model.swarm.service_stop import is_stopped
 from skep.model.views.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes.volumes import VolumeSite, backup_policies, kept_volumes
 from skep.planner.explain.object_problems import listing
-from skep.planner.sandboxes.sharing import VolumeUser, declared_user, sharing_refusals, volume_users
+from skep.planner.sandboxes.sharing import sharing_refusals
 from skep.planner.stack_backups.policy_checks import (
     changed_set_notes,
     displaced_notes,
@@ -56,6 +56,7 @@ from skep.planner.volumes.checks import (
 )
 from skep.planner.volumes.pins import pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
+from skep.planner.volumes.users import VolumeUser, declared_user, volume_users
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of

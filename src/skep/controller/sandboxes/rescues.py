@@ -25,11 +25,12 @@ from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import taken_text
 from skep.planner.sandboxes.rescues import Rescue, chosen_services
-from skep.planner.sandboxes.sharing import VolumeUser, sharing_refusals, volume_users
+from skep.planner.sandboxes.sharing import sharing_refusals
 from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volume_backups.plans import repository_for
+from skep.planner.volumes.users import VolumeUser, volume_users
 from skep.ports import Clock
 from skep.specs.parse import SourceFile
 from skep.specs.short_forms import name_fault

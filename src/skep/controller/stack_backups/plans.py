@@ -45,7 +45,7 @@ from skep.model.stack_backups.stack_transfers import (
 from skep.model.stack_backups.undone_jobs import RestoredBackup
 from skep.model.volume_backups.transfers import TransferItem, VolumesPlan, VolumesRequest
 from skep.planner.installation.rebuild import recorded_images
-from skep.planner.sandboxes.fills import fill_losses, fill_remarks, swapped_names_refusal, without_builds
+from skep.planner.sandboxes.fills import fill_remarks, swapped_names_refusal, without_builds
 from skep.planner.stack_backups import choice, dumps_only, lost_hosts, newest, other_stacks, plans, selection
 from skep.planner.stack_backups.frequent import why_without_files
 from skep.planner.stack_backups.observation import StackObservation
@@ -57,6 +57,7 @@ from skep.planner.volume_backups.members import CoveredStack, Member
 from skep.planner.volume_backups.plans import repository_for, waived
 from skep.planner.volume_backups.routes import why_closed
 from skep.planner.volumes.sites import site_of
+from skep.planner.volumes.users import volume_users
 from skep.store.documents import SpecDocument
 
 Planned = tuple[StoredStackTransfer, StackTransferPlanView]
@@ -233,14 +234,15 @@ class StackTransferPlanner:
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(stored, observed, backup, warnings, is_dry_run=is_dry_run)
-        is_sandbox = bool(listing and sandbox_of(await self.document(request.stack)))
-        is_fill = is_sandbox and bool(request.source_stack)  # it undoes no accident, so the newest backup will do
+        # The fill of a sandbox undoes no accident, so the newest backup will do.
+        is_fill = bool(listing and request.source_stack and sandbox_of(await self.document(request.stack)))
         is_chosen = bool(request.set_id or request.at_s) or stored.is_rebuild or is_fill
         if listing and not is_chosen and choices.needs_choice(owner.policy, stored.items_by_volume.values()):
             raise choice.refusal_without_at(listing, backup, stored.transfer.created_s, is_lost=is_lost)
         plan = replace(plan, remarks=(*as_notes(notes), *plan.remarks))
-        if is_sandbox:
-            plan = _into_sandbox(plan, await self.stack(request.stack, declared=True), observed, owner)
+        if is_fill:
+            remarks = fill_remarks(await self.stack(request.stack, declared=True), owner)
+            plan = replace(plan, remarks=(*plan.remarks, *remarks))
         return await self._with_undone_jobs(stored, plan, backup)
 
     async def chosen_set(
@@ -286,13 +288,15 @@ class StackTransferPlanner:
         """
         is_test_data = backup.is_test_data or await has_test_data(self.cluster_volumes.catalog, backup.stack)
         if is_test_data and not sandbox_of(await self.document(stack)):
-            raise RefusedError(swapped_names_refusal(stack, backup.stack))
+            advice = f"To fill the sandbox instead, run `{suggest.restore_stack(backup.stack, source_stack=stack)}`"
+            raise RefusedError(swapped_names_refusal(backup.stack, f"stack {stack}", advice))
 
     async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
         specs = await self.cluster_volumes.specs(observed.stack.cluster)
         volumes = [part.volume for part in backup.parts]
-        if refusals := [*other_stacks.sharing_refusals(observed.stack.name, volumes, observed.data, specs)]:
+        users = volume_users(specs, observed.data.services)
+        if refusals := [*other_stacks.sharing_refusals(observed.stack.name, volumes, users)]:
             raise RefusedError("\n".join(refusals))
 
     async def _plan_backup(
@@ -546,15 +550,6 @@ def _data_for_lost_host(
     chooser = lost_hosts.LostHostChoice(request, offered, record, cluster, transfer.repository, transfer.created_s)
     backup = chooser.data()
     return (backup, [*chooser.warnings(backup)]) if backup else None
-
-
-def _into_sandbox(
-    plan: StackTransferPlanView, sandbox: CoveredStack, observed: StackObservation, source: CoveredStack
-) -> StackTransferPlanView:
-    """The plan with the dangers of the data of `source` in this sandbox. Its own backups may have such data too."""
-    losses = (*plan.losses, *fill_losses(replace(observed, stack=sandbox), source.name))
-    remarks = fill_remarks(sandbox, source) if source.name != sandbox.name else ()
-    return replace(plan, losses=losses, remarks=(*plan.remarks, *remarks))
 
 
 def _listing_error(repository: str, failure: JobFailure) -> Exception:

@@ -37,6 +37,12 @@ def owns_volumes(document: SpecDocument) -> bool:
     return sandbox is not None and sandbox.kind(document.key.name).owns_volumes
 
 
+async def sandbox_with(catalog: SpecCatalog, volume: str) -> str:
+    """The name of the sandbox whose newest spec mounts the volume, or ""."""
+    sandboxes = (stack_of(document.spec) for document in await catalog.list(Kind.STACK) if sandbox_of(document))
+    return next((sandbox.name for sandbox in sandboxes if volume in named_volumes(sandbox)), "")
+
+
 async def has_test_data(catalog: SpecCatalog, stack: str) -> bool:
     """Whether the stack is staging, a preview, or a rescue of one. Any other rescue has production's data."""
     seen = set()

@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from skep.controller.state.sandboxes import has_test_data, sandbox_with
 from skep.controller.volume_backups.cluster_volumes import ClusterVolumes
 from skep.controller.volume_backups.plan_results import PlanResults
 from skep.controller.volume_backups.restic_jobs import ResticJobs
@@ -21,6 +22,7 @@ from skep.model.volume_backups.transfers import (
     VolumesPlan,
     VolumesRequest,
 )
+from skep.planner.sandboxes.fills import swapped_names_refusal, way_out_losses
 from skep.planner.volume_backups import old_copies, plan_views, plans, routes, safeguards, stop_estimates
 from skep.planner.volume_backups.expected_stops import stop_warnings
 from skep.planner.volume_backups.observation import TransferObservation, stopped_services
@@ -71,11 +73,15 @@ class TransferPlanner:
             freezes = stop_warnings(records[item.volume] for item in stored.items if item.is_frozen)
             view = plan_views.plan_view(stored, observed, [*route_notes, *estimate, *freezes, *notes])
             return VolumesPlan(stored, view, request.items, {})
+        losses: list[str] = []
         if request.kind is TransferKind.MOVE:
             stored, free, more_notes = await self._plan_move(request, stored)
         else:
             stored, free, more_notes = await self._plan_restore(request, stored, observed, choose, is_dry_run)
-        return VolumesPlan(stored, plan_views.plan_view(stored, observed, [*notes, *more_notes]), stored.items, free)
+            await self._require_no_test_data(request, stored)
+            losses = await self._way_out_losses(request)
+        view = plan_views.plan_view(stored, observed, [*notes, *more_notes])
+        return VolumesPlan(stored, replace(view, losses=(*view.losses, *losses)), stored.items, free)
 
     def first_state(self, request: VolumesRequest) -> StoredTransfer:
         """The transfer for a request that has the items of its plan."""
@@ -102,6 +108,28 @@ class TransferPlanner:
             refusals.append(self._jobs.pause.refusal())
         if refusals:
             raise RefusedError("\n".join(refusals))
+
+    # --- Sandboxes
+
+    async def _require_no_test_data(self, request: VolumesRequest, stored: StoredTransfer) -> None:
+        """Raise RefusedError if a restore under another name would replace data by that of staging or of a preview."""
+        if not (request.original and stored.items[0].must_save):
+            return
+        catalog = self._cluster_volumes.catalog
+        source = await sandbox_with(catalog, request.original)
+        if source and await has_test_data(catalog, source):
+            target = f"volume {stored.items[0].volume}"
+            raise RefusedError(swapped_names_refusal(source, target, "Choose another name for --as"))
+
+    async def _way_out_losses(self, request: VolumesRequest) -> list[str]:
+        """The danger of restored data in a sandbox that can reach the outside. Its own backups may have such data."""
+        volumes = [item.volume for item in request.items]
+        if not (sandbox := await sandbox_with(self._cluster_volumes.catalog, volumes[0])):
+            return []
+        specs = await self._cluster_volumes.pins.workloads(request.cluster)
+        declared = (spec.stack.body for spec in specs if spec.stack)
+        running = (service.spec for service in (await self._cluster_volumes.read(request.cluster, volumes)).services)
+        return [*way_out_losses(sandbox, [*declared, *running])]
 
     # --- Nodes
 

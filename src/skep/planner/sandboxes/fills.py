@@ -1,30 +1,26 @@
 """Judges a restore that fills a sandbox with another stack's data, or that takes a sandbox's."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from skep.model import suggest
 from skep.model.builds.builds import is_build
 from skep.model.databases.databases import Database
+from skep.model.json import JsonObject, value_at
 from skep.model.remarks import Remark
 from skep.model.restic.backup_sets import BackupSet
-from skep.model.stack import NAMESPACE_LABEL
+from skep.model.sandboxes import SANDBOX_LABEL
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.stack_service import origin_of
 from skep.planner.sandboxes.guards import has_way_out
-from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volumes.database_logins import ACCOUNTS
 
 _USERS_PASSWORDS = ("MARIADB_PASSWORD", "MYSQL_PASSWORD")
 
 
-def swapped_names_refusal(stack: str, source: str) -> str:
-    """Say why a stack that is no sandbox does not get the data of staging or of a preview."""
-    return (
-        f"the restore is blocked, because the data of the sandbox {source} would replace that of {stack}, which is no "
-        f"sandbox. To fill the sandbox instead, run `{suggest.restore_stack(source, source_stack=stack)}`"
-    )
+def swapped_names_refusal(source: str, target: str, advice: str) -> str:
+    """Say why a stack or volume outside the sandboxes does not get the data of staging or of a preview."""
+    return f"the restore is blocked, because the data of the sandbox {source} would replace that of {target}. {advice}"
 
 
 def without_builds(backup: BackupSet) -> BackupSet:
@@ -32,14 +28,15 @@ def without_builds(backup: BackupSet) -> BackupSet:
     return replace(backup, images={name: image for name, image in backup.images.items() if not is_build(image)})
 
 
-def fill_losses(observed: StackObservation, source: str) -> Iterator[str]:
-    """The reason to ask before the restore, if a service has a way out: in the newest files, or as it runs."""
-    stack = observed.stack
-    running = (one.spec for one in observed.data.services if one.labels.get(NAMESPACE_LABEL) == stack.name)
-    specs = (*running, *(origin_of(spec).body for spec in stack.services.values()))
-    if names := sorted({str(spec["Name"]) for spec in specs if has_way_out(spec)}):
+def way_out_losses(sandbox: str, services: Iterable[JsonObject]) -> Iterator[str]:
+    """The reason to ask before a restore into a sandbox, if one of its services has a way out.
+
+    `services` are the cluster's specs: those in the newest files, and those that run.
+    """
+    own = (spec for spec in services if value_at(spec, "Labels", SANDBOX_LABEL) == sandbox)
+    if names := sorted({str(spec["Name"]) for spec in own if has_way_out(spec)}):
         yield (
-            f"{listing(names)} can reach the outside, so mail settings and queued messages in the data of {source} "
+            f"{listing(names)} can reach the outside, so mail settings and queued messages in the restored data "
             "could reach real people"
         )
 

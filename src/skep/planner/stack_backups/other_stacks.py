@@ -4,21 +4,16 @@ The set is translated into the names of the stack that gets it. From there on, t
 stack. Only its restic jobs still use the source's names, to find the data in the snapshots.
 """
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.app_jobs import OWNER_LABEL
 from skep.model.errors import RefusedError
-from skep.model.json import object_at
 from skep.model.restic.backup_sets import BackupSet, Part
-from skep.model.restic.restic import HELPER_LABEL, Listing
-from skep.model.spec import WorkloadSpec
-from skep.model.stack import NAMESPACE_LABEL
+from skep.model.restic.restic import Listing
 from skep.planner.explain.object_problems import listing
 from skep.planner.volume_backups.members import CoveredStack
-from skep.planner.volume_backups.records import mounted
 from skep.planner.volume_backups.reports import ID_SHOWN
-from skep.planner.volumes.sites import SwarmData
+from skep.planner.volumes.users import VolumeUser
 
 
 def offered_to(found: Listing, stack: str) -> Listing:
@@ -94,28 +89,14 @@ def _targets(backup: BackupSet, stack: CoveredStack) -> dict[str, str]:
     return targets
 
 
-def sharing_refusals(
-    stack: str, volumes: Collection[str], data: SwarmData, specs: Sequence[WorkloadSpec] = ()
-) -> Iterator[str]:
-    """Refuse each volume that a service outside the stack mounts: the restore would replace that one's live data.
-
-    `specs` add the workloads that have no service yet.
-    """
+def sharing_refusals(stack: str, volumes: Collection[str], users: Sequence[VolumeUser]) -> Iterator[str]:
+    """Refuse each volume that a service outside the stack mounts: the restore would replace that one's live data."""
     for volume in volumes:
-        others = {spec.name for spec in specs if volume in mounted(spec) and _stack_of(spec) != stack}
-        for service in data.users(volume):
-            labels: Mapping[str, object] = object_at(service.spec, "Labels")
-            if labels.get(NAMESPACE_LABEL) != stack and labels.keys().isdisjoint((HELPER_LABEL, OWNER_LABEL)):
-                others.add(service.name)
-        if others:
+        if others := {user.name for user in users if volume in user.volumes and user.stack != stack}:
             yield (
                 f"the restore would replace the live data of {listing(sorted(others))}, in volume {volume}. Give "
                 f"stack {stack} a volume of its own, without `name` or `external`, and deploy it"
             )
-
-
-def _stack_of(spec: WorkloadSpec) -> str:
-    return spec.stack.stack if spec.stack else ""
 
 
 def source_notes(backup: BackupSet) -> Iterator[str]:
