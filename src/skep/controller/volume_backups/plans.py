@@ -65,6 +65,7 @@ class TransferPlanner:
         stored = plans.new_transfer(request, records, self._clock.wall_s(), on_swarm=engines is None)
         observed = await self._cluster_volumes.observe(stored)
         repository = self._jobs.repositories[request.repository]
+        self._cluster_volumes.stops.require_filled(stored, observed)
         await self._require_possible(stored, plans.refusals(stored, observed, records, repository))
         stored, notes = await self._cluster_volumes.stops.plan(stored, observed)
         stored = plans.with_constraints_first(stored, observed)

@@ -37,7 +37,6 @@ class StopChecks:
         """
         transfer = stored.transfer
         will_stop = TransferStep.STOP in stored.steps
-        self._require_filled(stored, observed)
         searching = Searching.NOW if will_stop else Searching.NEVER
         report = await self.finds.for_request(transfer.cluster, _services(stored, observed), searching=searching)
         if not will_stop:
@@ -53,7 +52,7 @@ class StopChecks:
         fills = self.finds.records.fills(cluster)
         return [fill for fill in fills if fill.state in (FillState.STOPPING, FillState.COPYING)]
 
-    def _require_filled(self, stored: StoredTransfer, observed: TransferObservation) -> None:
+    def require_filled(self, stored: StoredTransfer, observed: TransferObservation) -> None:
         """Refuse to copy a half-filled volume, or to stop a fill's services. Only a restore waits for no release."""
         transfer = stored.transfer
         stopped = _services(stored, observed) if transfer.kind is TransferKind.RESTORE else ()
