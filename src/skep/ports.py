@@ -53,7 +53,7 @@ from skep.model.spec import Allocation
 from skep.model.stacks.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
 from skep.model.swarm.stop_signals import StopTarget
-from skep.model.unsaved import FillPart, Listing
+from skep.model.unsaved import FillPart, FillSize, LeftOut, Listing
 from skep.model.volume_backups.freezes import FreezeOrder, FreezeReport
 from skep.model.volume_backups.swaps import SwapAction, SwappedVolume, SwapReport
 
@@ -167,13 +167,22 @@ class ContainerFileAccess(Protocol):
     async def is_empty(self, volume: str) -> bool:
         """Whether a volume has no entry, or does not exist."""
 
+    async def measure(self, parts: Sequence[tuple["Engine", FillPart]], limit_bytes: int) -> FillSize:
+        """The room that a copy of the parts takes. It reads all their files, but ends once they exceed the limit."""
+
+    async def trial(self, volume: str, parts: Sequence[tuple["Engine", FillPart]]) -> None:
+        """Like `fill`, but into a scratch volume, which stays until `discard_trial`. The named volume is untouched."""
+
+    async def discard_trial(self, volume: str) -> None:
+        """Remove the scratch volume of a `trial`, if there is one."""
+
     async def fill(
-        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple["Engine", FillPart]], *, is_repeat: bool
-    ) -> None:
+        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple["Engine", FillPart]]
+    ) -> Sequence[LeftOut]:
         """Copy the parts from their engines into a volume, which is created if it is missing.
 
-        A later part adds only missing files. The volume's root gets the owner of the first part. With `is_repeat`, the
-        volume is `discard`ed first. The files may not be on the disk yet when this returns.
+        A later part adds only missing files. Returns those of its others that differ. The volume's root gets the owner
+        of the first part. The files may not be on the disk yet when this returns.
         """
 
     async def discard(self, volume: str) -> None:

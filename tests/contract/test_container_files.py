@@ -1,6 +1,7 @@
 """The facts about real Engines on which searches, kept containers and fills rest, in both image stores."""
 
-from collections.abc import AsyncIterator, Iterator
+import asyncio
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from secrets import token_hex
@@ -9,8 +10,8 @@ import pytest
 
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import Entry, example_entries
-from skep.model.errors import RejectedError
-from skep.model.unsaved import FillPart
+from skep.model.errors import RejectedError, SkepError
+from skep.model.unsaved import FillPart, FillSize
 from tests.e2e.stacks.test_outside_swarm import INIT
 from tests.e2e.waiting import eventually
 from tests.engines.debian import engine_programs
@@ -34,6 +35,7 @@ def host(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 class Lab:
     host: HostEngine
     engine: DockerEngine
+    left_out: Sequence[str] = ()
 
     def ended(self, script: str, *options: str) -> str:
         """The name of a container that has run the script."""
@@ -42,12 +44,17 @@ class Lab:
         return name
 
     async def filled(self, *parts: FillPart, script: str = "find . -type f | sort | xargs grep -H .") -> list[str]:
-        """The output of a script in a volume with these parts. The second fill is one that was cut off."""
+        """The output of a script in a volume with these parts. Its trial and a discarded fill leave nothing behind."""
         volume, sources = token_hex(4), [(self.engine, part) for part in parts]
         files = self.engine.container_files
+        volumes = await self.engine.volumes({})
+        await files.trial(volume, sources[::-1])
+        await files.discard_trial(volume)
+        assert {one.name for one in await self.engine.volumes({})} == {one.name for one in volumes}
+        await files.fill(volume, {}, sources[::-1])
+        await files.discard(volume)
         assert await files.is_empty(volume)
-        await files.fill(volume, {}, sources[::-1], is_repeat=False)
-        await files.fill(volume, {}, sources, is_repeat=True)
+        self.left_out = [file.path for file in await files.fill(volume, {}, sources)]
         assert not await files.is_empty(volume)
         run = ("run", "--rm", "--network=none", f"--volume={volume}:/v", "--workdir=/v", IMAGE)
         return self.host.docker(*run, "sh", "-c", script).splitlines()
@@ -93,6 +100,74 @@ async def test_a_later_part_adds_only_missing_files_and_no_journal(lab: Lab) -> 
     )
     parts = FillPart(new, "/app/m"), FillPart(old, "/app/m", ("/app/m/n",))
     assert await lab.filled(*parts) == ["./a:new", "./b:old", "./kind:new", "./x.db:new"]
+    assert lab.left_out == ["/app/m/a", "/app/m/kind/c", "/app/m/x.db", "/app/m/x.db-wal"]
+
+
+async def test_a_link_may_lead_anywhere_and_nothing_is_written_through_it(lab: Lab) -> None:
+    targets = ["/etc", "../../../../../../x", "../static/blank.png", "..", "t" * 300]
+    links = "; ".join(f"ln -s {target} {number}" for number, target in enumerate(targets))
+    new = lab.ended(f"mkdir -p /app/m/d; cd /app/m; {links}; ln -s d to-d")
+    old = lab.ended("mkdir /app/m; cd /app/m; for name in 0 3 to-d; do mkdir $name; echo old >$name/a; done; ln -s / d")
+    script = "for name in 0 1 2 3 4; do readlink $name; done; ls d"
+    assert await lab.filled(FillPart(new, "/app/m"), FillPart(old, "/app/m"), script=script) == targets
+    assert lab.left_out == ["/app/m/0/a", "/app/m/3/a", "/app/m/d", "/app/m/to-d/a"]
+
+
+async def test_a_hard_link_has_the_content_of_its_own_container(lab: Lab) -> None:
+    new = lab.ended("mkdir /app/m; cd /app/m; echo new >a; echo same >s; echo new >wine")
+    old = lab.ended(
+        "mkdir /app/m; cd /app/m; echo old >a; ln a b; ln a c; echo same >s; ln s t; echo old >wine-journal"
+    )
+    parts = FillPart(new, "/app/m"), FillPart(old, "/app/m")
+    told = await lab.filled(*parts, script="grep . *; stat -c %h a b")
+    assert told == ["a:new", "b:old", "c:old", "s:same", "t:same", "wine:new", "wine-journal:old", "1", "2"]
+    assert lab.left_out == ["/app/m/a"]
+
+
+async def test_odd_names_and_special_files_arrive(lab: Lab) -> None:
+    names = r"""..data .wh.gone ' a b' -rf ü 'a\b' volume "$(printf 'x\ny')" "$(printf 'caf\351')" """
+    listing = "busybox find . | sort | busybox md5sum; stat -c '%F %t:%T' pipe null"
+    make = f'mkdir /app/m; cd /app/m; for name in {names}; do echo a >./"$name"; done'
+    name = lab.ended(f"{make}; busybox mkfifo pipe; busybox mknod null c 1 3; {listing}")
+    other = lab.ended(make.replace("echo a", "echo b"))
+    told = await lab.filled(FillPart(name, "/app/m"), FillPart(other, "/app/m"), script=listing)
+    assert told == lab.host.docker("logs", name).splitlines()
+    assert (len(lab.left_out), r"/app/m/caf\xe9" in lab.left_out) == (9, True)
+
+
+async def test_the_measure_counts_holes_because_the_engine_writes_them(lab: Lab) -> None:
+    script = "mkdir /app/m; cd /app/m; busybox truncate -s 8M holes; ln holes link"
+    parts = [(lab.engine, FillPart(lab.ended(script), "/app/m"))]
+    files = lab.engine.container_files
+    assert await files.measure(parts, 2**30) == FillSize(8 * 2**20 + 2 * 4096, 3)
+    [used] = await lab.filled(parts[0][1], script="stat -c %b holes")
+    assert int(used) * 512 >= 8 * 2**20
+    endless = FillPart(lab.ended("mkdir /app/m; busybox truncate -s 1000G /app/m/holes"), "/app/m")
+    assert (await files.measure([(lab.engine, endless)], 2**30)).size_bytes > 1000 * 2**30
+    assert await files.listing(endless.container, "/app/main.py")
+
+
+async def test_a_copy_that_fills_its_disk_fails_and_leaves_its_source_readable(lab: Lab) -> None:
+    part = FillPart(lab.ended("mkdir /app/m; busybox truncate -s 300M /app/m/holes"), "/app/m")
+    files, volume = lab.engine.container_files, token_hex(4)
+    for _ in range(5):
+        lab.host.docker("volume", "create", "--opt=type=tmpfs", "--opt=device=tmpfs", "--opt=o=size=9m", volume)
+        with pytest.raises(SkepError):
+            await files.fill(volume, {}, [(lab.engine, part)])
+        await files.discard(volume)
+        assert (await asyncio.wait_for(files.listing(part.container, "/app/main.py"), 60)).files
+
+
+async def test_a_running_container_is_read_only_after_a_passed_health_check(lab: Lab) -> None:
+    check = ("--health-cmd=test -e /app/well", "--health-interval=1s", "--health-retries=999")
+    name = lab.ended("sleep 999", "--detach", *check)
+    eventually(lambda: lab.host.docker("inspect", "--format={{len .State.Health.Log}}", name) != "0", True)
+    assert (await lab.engine.container(name)).check_retries == 999
+    measure = asyncio.ensure_future(lab.engine.container_files.measure([(lab.engine, FillPart(name, "/app"))], 2**30))
+    await asyncio.wait([measure], timeout=2)
+    await asyncio.to_thread(lab.host.docker, "exec", name, "sh", "-c", ": >/app/well")
+    assert (await measure).files == 3
+    lab.host.docker("rm", "--force", name)
 
 
 async def test_a_fill_keeps_owners_modes_links_and_long_names(lab: Lab) -> None:

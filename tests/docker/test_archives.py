@@ -23,21 +23,21 @@ def archive() -> bytes:
     return data.getvalue()[:size] + END
 
 
-async def copied(data: bytes, chunk_bytes: int) -> tuple[list[str], bytes]:
+async def copied(data: bytes, chunk_bytes: int) -> dict[str, bytes]:
     async def chunks() -> AsyncIterator[bytes]:
         for start in range(0, len(data), chunk_bytes):
             yield data[start : start + chunk_bytes]
 
-    reader, names, copy = ArchiveReader(chunks(), "a test"), [], b""
-    while entry := await reader.next():
-        names.append(entry.info.name)
-        copy += entry.head + await reader.start(3) + b"".join([part async for part in reader.content()])
-    return names, copy + END
+    reader, files = ArchiveReader(chunks(), "a test"), {}
+    while info := await reader.next():
+        padded = await reader.start(3) + b"".join([part async for part in reader.content()])
+        files[info.name] = padded[: info.size]
+    return files
 
 
 @pytest.mark.parametrize("chunk_bytes", [1, 511, 512, 10**6])
 async def test_the_entries_add_up_to_the_archive(chunk_bytes: int) -> None:
-    assert await copied(archive(), chunk_bytes) == ([*FILES], archive())
+    assert await copied(archive(), chunk_bytes) == FILES
 
 
 @pytest.mark.guard

@@ -3,7 +3,7 @@
 import hashlib
 import json
 import posixpath
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +11,8 @@ from skep.model.databases.databases import is_within
 from skep.model.docker.engine import Container, Volume, VolumeUse
 from skep.model.docker.images import unaliased
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
-from skep.model.unsaved import SQLITE_COMPANIONS, FillPart, ListedFile, Listing
+from skep.model.unsaved import SQLITE_COMPANIONS, FillPart, FillSize, LeftOut, ListedFile, Listing
+from skep.planner.unsaved.merging import Merge, MergeEntry, kind_of_file
 from tests.fakes.engine_calls import Calls
 from tests.fakes.kernel import Kernel
 from tests.fakes.tasks import HISTORY, SimService, SimTask, slot_of
@@ -64,6 +65,9 @@ class TaskFiles:
     `image_volumes` has the paths of each image's `VOLUME`s, and whether its containers have written there.
     `image_databases` has the SQLite files that each image's containers write beside the code, unless they have a mount
     at /database. `broken` has the names of the hosts whose engines list no files.
+    `refused` has the names of the files that no engine unpacks, and `file_bytes` is the size of each file.
+    A trial copy takes `trial_s` for each.
+    `trials` has the hosts and volumes of the trial copies that exist, and `writes_s` the times at which copies began.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -71,6 +75,11 @@ class TaskFiles:
         self.image_volumes: dict[str, dict[str, bool]] = {}
         self.image_databases: dict[str, list[str]] = {}
         self.broken: set[str] = set()
+        self.refused: set[str] = set()
+        self.file_bytes = 1
+        self.trial_s = 0.5
+        self.trials: set[tuple[str, str]] = set()
+        self.writes_s: list[float] = []
         self.containers: dict[str, TaskContainer] = {}
         self._volumes: dict[tuple[str, str], tuple[Volume, dict[str, str]]] = {}
 
@@ -183,26 +192,52 @@ class FakeContainerFiles(Calls):
         content = self._kernel.restic.content(host, volume) if self._kernel.restic else None
         return not (self._files.volume(host, volume) or (content and content.rows))
 
+    async def measure(self, parts: Sequence[tuple[Any, FillPart]], limit_bytes: int) -> FillSize:
+        files, _ = await self._merged(parts)
+        return sum((FillSize().with_file(self._files.file_bytes) for _ in files), FillSize())
+
+    async def trial(self, volume: str, parts: Sequence[tuple[Any, FillPart]]) -> None:
+        await self._act("create container", lambda host: self._files.trials.add((host.name, volume)))
+        await self._unpack(parts, lambda host: {}, self._files.trial_s)
+
+    async def discard_trial(self, volume: str) -> None:
+        await self._act("remove container", lambda host: self._files.trials.discard((host.name, volume)))
+
     async def fill(
-        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple[Any, FillPart]], *, is_repeat: bool
-    ) -> None:
-        if is_repeat:
-            await self.discard(volume)
+        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple[Any, FillPart]]
+    ) -> Sequence[LeftOut]:
         made = Volume(volume, dict(labels), self._kernel.clock.wall_s())
         await self._act("create volume", lambda host: host.volumes.setdefault(volume, made))
-        taken: set[str] = set()
+        if any(self._files.containers[part.container].runs for _, part in parts):
+            raise UnavailableError("the test has caught a copy from a running container")
+        return await self._unpack(parts, lambda host: self._files.volume(host, volume), COPY_S)
+
+    async def _unpack(
+        self, parts: Sequence[tuple[Any, FillPart]], volume_on: Callable[["Host"], dict[str, str]], file_s: float
+    ) -> list[LeftOut]:
+        self._files.writes_s.append(self._kernel.clock.monotonic_s())
+        files, left_out = await self._merged(parts)
+        for name, content in files.items():
+            is_refused = name in self._files.refused
+            await self._kernel.clock.sleep(file_s)
+            if is_refused:
+                raise RejectedError(f"could not unpack {name}")
+            volume_on(await self._reach())[name] = content
+        return left_out
+
+    async def _merged(self, parts: Sequence[tuple[Any, FillPart]]) -> tuple[dict[str, str], list[LeftOut]]:
+        """The contents of the files that a volume gets, by their names, and the files that it does not get."""
+        merge, taken, left_out = Merge(), {}, []
         for engine, part in parts:
-            source = await engine.container_files._opened(part.container)
-            if source.runs:
-                raise UnavailableError("the test has caught a copy from a running container")
-            files = dict(self._of_part(source, part))
+            files = dict(self._of_part(await engine.container_files._opened(part.container), part))
             if not files:
                 raise NotFoundError(f"could not find the file {part.path}")
             for name, content in files.items():
-                if not any(name.removesuffix(ending) in taken for ending in ("", *SQLITE_COMPANIONS)):
-                    await self._kernel.clock.sleep(COPY_S)
-                    self._files.volume(await self._reach(), volume)[name] = content
-            taken |= files.keys()
+                merge.add(name, MergeEntry(kind_of_file(name, b""), content.encode()))
+            taken |= {name: content for name, content in files.items() if merge.has_taken(name)}
+            folder = posixpath.dirname(part.path) if part.is_database else part.path
+            left_out += (LeftOut(part.container, f"{folder}/{name}") for name in merge.end_part())
+        return taken, left_out
 
     def _of_part(self, source: TaskContainer, part: FillPart) -> Iterator[tuple[str, str]]:
         folder = posixpath.dirname(part.path) if part.is_database else part.path

@@ -1,25 +1,25 @@
-"""Reads a tar stream entry by entry. `tarfile` cannot be fed from a loop, so it parses only the headers."""
+"""Reads a container's archive entry by entry. `tarfile` cannot be fed from a loop, so it parses only the headers.
+
+An archive has a container's merged tree with all its mounts, also after the container has ended. It lacks sockets and
+most extended attributes, and has zeros in the place of holes.
+"""
 
 import io
 import tarfile
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+from contextlib import aclosing, asynccontextmanager
 
-from skep.model.errors import UnavailableError
+from skep.model.errors import NotFoundError, RejectedError, UnavailableError
+from skep.ports import Engine
+
+LISTED_BYTES_MAX = 32 * 2**20
+"""The size of a read that is short enough for a running container's health checks, which wait meanwhile."""
 
 END = bytes(2 * tarfile.BLOCKSIZE)
 """The mark at the end of an archive."""
 
 _EXTENSIONS = (tarfile.XHDTYPE, tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK)
 """The types of the headers that describe the next one."""
-
-
-@dataclass(frozen=True, slots=True)
-class Entry:
-    """An entry of an archive. `head` has its headers as they were read."""
-
-    info: tarfile.TarInfo
-    head: bytes
 
 
 class ArchiveReader:
@@ -32,7 +32,7 @@ class ArchiveReader:
         self._left_bytes = 0
         self.read_bytes = 0
 
-    async def next(self) -> Entry | None:
+    async def next(self) -> tarfile.TarInfo | None:
         """Skip the rest of the present entry, and return the next one, or None at the end."""
         async for _ in self.content():
             pass
@@ -45,7 +45,7 @@ class ArchiveReader:
                     info = tarfile.TarFile(fileobj=io.BytesIO(head), encoding="utf-8").next()
                     assert info is not None
                     self._left_bytes = _padded(info.size)
-                    return Entry(info, head)
+                    return info
                 head += await self._exactly(_padded(header.size))
         except tarfile.TarError as error:
             raise self._broken() from error
@@ -82,6 +82,22 @@ class ArchiveReader:
 
     def _broken(self) -> UnavailableError:
         return UnavailableError(f"the files of {self._origin} have arrived incomplete")
+
+
+@asynccontextmanager
+async def open_archive(engine: Engine, container: str, path: str) -> AsyncIterator[ArchiveReader]:
+    """Read the files at a path of a container. The engine opens only one archive of a container at a time."""
+    async with aclosing(engine.get_files(container, path)) as chunks:
+        yield ArchiveReader(chunks, f"container {container[:12]} on {engine.endpoint}")
+
+
+async def require_readable(engine: Engine, container: str) -> None:
+    """Check that a 404 means a missing path. The engine also sends it if the source of any bind mount is gone."""
+    try:
+        async with open_archive(engine, container, "/") as reader:
+            await reader.next()
+    except NotFoundError as error:
+        raise RejectedError(f"Docker cannot open the files of container {container[:12]}: {error}") from error
 
 
 def _padded(size: int) -> int:

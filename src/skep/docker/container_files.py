@@ -1,34 +1,26 @@
-"""Lists the files of containers, and copies them into volumes, through the Engine's archives.
-
-An archive has a container's merged tree with all its mounts, also after the container has ended. It lacks extended
-attributes, and has zeros in the place of holes.
-"""
+"""Lists the files of containers, and copies them into volumes, through the Engine's archives."""
 
 import posixpath
-import tarfile
 import uuid
-from collections.abc import AsyncGenerator, AsyncIterator, Collection, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import aclosing, suppress
 from functools import partial
 from urllib.parse import quote
 
 import msgspec
 
-from skep.docker.archives import END, ArchiveReader, Entry
+from skep.docker.archives import LISTED_BYTES_MAX, open_archive, require_readable
 from skep.docker.connection import LIST_BYTES_MAX, Connection
-from skep.docker.data_volumes import MOUNT, create_helper, volume_root
+from skep.docker.data_volumes import MOUNT, create_helper
+from skep.docker.fill_archives import FillArchive
 from skep.model.databases.databases import is_within
-from skep.model.errors import NotFoundError, RejectedError, UnavailableError
-from skep.model.unsaved import SQLITE_COMPANIONS, SQLITE_HEADER, FillPart, ListedFile, Listing
+from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.unsaved import SQLITE_HEADER, FillPart, FillSize, LeftOut, ListedFile, Listing
 from skep.piping import pipe
 from skep.ports import Engine
 
-LISTED_BYTES_MAX = 32 * 2**20
-"""A listing reads the files too, and a running container's health checks wait meanwhile."""
-
 _ADDED = 1
 _DELETED = 2
-_CHUNK_BYTES = 2**18
 
 
 class _Change(msgspec.Struct, rename="pascal"):
@@ -56,14 +48,13 @@ class DockerContainerFiles:
         try:
             return await self._list(container, path, skipped)
         except NotFoundError:
-            await _require_readable(self._engine, container)
+            await require_readable(self._engine, container)
             return Listing()
 
     async def _list(self, container: str, path: str, skipped: Collection[str]) -> Listing:
         files = []
-        async with _archive(self._engine, container, path) as reader:
-            while entry := await reader.next():
-                info = entry.info
+        async with open_archive(self._engine, container, path) as reader:
+            while info := await reader.next():
                 own = posixpath.normpath(posixpath.join(posixpath.dirname(path), info.name))
                 if info.isreg() and not any(is_within(own, folder) for folder in skipped):
                     is_sqlite = await reader.start(len(SQLITE_HEADER)) == SQLITE_HEADER
@@ -78,97 +69,54 @@ class DockerContainerFiles:
         helper = f"{volume}.reader-{uuid.uuid4().hex[:8]}"
         try:
             await create_helper(self._engine, helper, volume, {})
-            async with _archive(self._engine, helper, MOUNT) as reader:
+            async with open_archive(self._engine, helper, MOUNT) as reader:
                 await reader.next()
                 return await reader.next() is None
         finally:
             await self._engine.remove_container(helper)
 
+    async def measure(self, parts: Sequence[tuple[Engine, FillPart]], limit_bytes: int) -> FillSize:
+        archive = FillArchive(parts)
+        async with aclosing(archive.chunks()) as chunks:
+            async for _ in chunks:
+                if archive.size.size_bytes > limit_bytes:
+                    break
+        return archive.size
+
+    async def trial(self, volume: str, parts: Sequence[tuple[Engine, FillPart]]) -> None:
+        await create_helper(self._engine, _trier(volume), "", {})
+        await self._unpack(FillArchive(parts), _trier(volume))
+
+    async def discard_trial(self, volume: str) -> None:
+        await self._engine.remove_container(_trier(volume))
+
     async def fill(
-        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple[Engine, FillPart]], *, is_repeat: bool
-    ) -> None:
-        if is_repeat:
-            await self.discard(volume)
-        helper = _filler(volume)
-        await create_helper(self._engine, helper, volume, labels)
-        merge = _Merge()
-        await pipe(merge.archive(parts), partial(self._engine.put_files, helper, MOUNT))
-        if first := merge.first:
-            mode = first.mode if first.isdir() else 0o755
-            await self._engine.put_files(helper, "/", volume_root(mode, first.uid, first.gid))
-        await self._engine.remove_container(helper)
+        self, volume: str, labels: Mapping[str, str], parts: Sequence[tuple[Engine, FillPart]]
+    ) -> Sequence[LeftOut]:
+        archive = FillArchive(parts, compares=True)
+        await create_helper(self._engine, _filler(volume), volume, labels)
+        await self._unpack(archive, _filler(volume))
+        await self._engine.remove_container(_filler(volume))
+        return archive.left_out
 
     async def discard(self, volume: str) -> None:
         await self._engine.remove_container(_filler(volume))
         await self._engine.remove_volume(volume)
+
+    async def _unpack(self, archive: FillArchive, helper: str) -> None:
+        """An open archive would keep its container locked, so it is closed after a failure too."""
+        chunks = archive.chunks()
+        try:
+            await pipe(chunks, partial(self._engine.put_files, helper, "/"))
+        finally:
+            with suppress(RuntimeError):  # the upload is still reading it, and its cancellation closes it
+                await chunks.aclose()
 
 
 def _filler(volume: str) -> str:
     return f"{volume}.filler"
 
 
-@asynccontextmanager
-async def _archive(engine: Engine, container: str, path: str) -> AsyncIterator[ArchiveReader]:
-    async with aclosing(engine.get_files(container, path)) as chunks:
-        yield ArchiveReader(chunks, f"container {container[:12]} on {engine.endpoint}")
-
-
-async def _require_readable(engine: Engine, container: str) -> None:
-    """Check that a 404 means a missing path. The engine also sends it if the source of any bind mount is gone."""
-    try:
-        async with _archive(engine, container, "/") as reader:
-            await reader.next()
-    except NotFoundError as error:
-        raise RejectedError(f"Docker cannot open the files of container {container[:12]}: {error}") from error
-
-
-class _Merge:
-    """Joins the parts of a fill into one archive. `first` is the first folder or file that was read."""
-
-    def __init__(self) -> None:
-        self.first: tarfile.TarInfo | None = None
-        self._taken: dict[str, bool] = {}
-        """The names from the earlier parts, each with whether it is a folder."""
-
-    async def archive(self, parts: Sequence[tuple[Engine, FillPart]]) -> AsyncGenerator[bytes, None]:
-        pending = bytearray()
-        for engine, part in parts:
-            names: dict[str, bool] = {}
-            async for data in self._part(engine, part, names):
-                pending += data
-                if len(pending) >= _CHUNK_BYTES:
-                    yield bytes(pending)
-                    pending.clear()
-            self._taken |= names
-        yield bytes(pending + END)
-
-    async def _part(self, engine: Engine, part: FillPart, names: dict[str, bool]) -> AsyncIterator[bytes]:
-        """The entries that a part adds. Their names go into `names`."""
-        async for data in self._entries(engine, part, part.path if part.is_database else f"{part.path}/.", names):
-            yield data
-        for ending in SQLITE_COMPANIONS if part.is_database else ():
-            if (await engine.container_files.listing(part.container, part.path + ending)).files:
-                async for data in self._entries(engine, part, part.path + ending, names):
-                    yield data
-
-    async def _entries(self, engine: Engine, part: FillPart, path: str, names: dict[str, bool]) -> AsyncIterator[bytes]:
-        skipped = [posixpath.relpath(other, part.path) for other in part.skipped]
-        async with _archive(engine, part.container, path) as reader:
-            while entry := await reader.next():
-                self.first = self.first or entry.info
-                name = posixpath.normpath(entry.info.name)
-                if self._is_wanted(entry, name, skipped):
-                    names[name] = entry.info.isdir()
-                    yield entry.head
-                    async for data in reader.content():
-                        yield data
-
-    def _is_wanted(self, entry: Entry, name: str, skipped: list[str]) -> bool:
-        """Whether to take an entry. A folder whose name an earlier file has joins the `skipped` paths.
-
-        The journal of one container would damage the SQLite file of another.
-        """
-        if entry.info.isdir() and self._taken.get(name) is False:
-            skipped.append(name)
-        is_taken = any(name.removesuffix(ending) in self._taken for ending in ("", *SQLITE_COMPANIONS))
-        return not (name == "." or is_taken or any(is_within(name, folder) for folder in skipped))
+def _trier(volume: str) -> str:
+    """The name of the helper whose anonymous volume has the trial copy, and is removed with it."""
+    return f"{volume}.trial"

@@ -112,7 +112,7 @@ class DockerDataVolumes:
                     return
                 await self._create_helper(helper, name, labels)
             try:
-                await self._write(helper, volume_root(0o777), "/")
+                await self._write(helper, _volume_root(0o777), "/")
             except RejectedError:
                 await self._engine.remove_container(helper)
                 raise
@@ -193,7 +193,7 @@ class DockerDataVolumes:
 
 
 async def create_helper(engine: Engine, helper: str, volume: str, labels: Mapping[str, str]) -> None:
-    """Create a container that has the volume at MOUNT. A missing volume is created with these labels."""
+    """Create a container that has the volume at MOUNT. A missing one gets these labels, and "" is anonymous."""
     options: JsonObject = {"NoCopy": True, "Labels": labels, "DriverConfig": {"Name": "local"}}
     mount: JsonObject = {"Type": "volume", "Source": volume, "Target": MOUNT, "VolumeOptions": options}
     host: JsonObject = {"NetworkMode": "none", "Mounts": [mount]}
@@ -210,13 +210,11 @@ def _reader(volume: str) -> str:
     return f"{volume}.reader"
 
 
-async def volume_root(mode: int, uid: int = 0, gid: int = 0) -> AsyncIterator[bytes]:
-    """A tar stream for a helper's root, which sets the mode and the owner of its volume."""
+async def _volume_root(mode: int) -> AsyncIterator[bytes]:
+    """A tar stream for a helper's root, which sets the mode of its volume."""
     directory = tarfile.TarInfo(MOUNT.lstrip("/"))
     directory.type = tarfile.DIRTYPE
     directory.mode = mode
-    directory.uid = uid
-    directory.gid = gid
     directory.mtime = int(time.time())
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode="w") as archive:

@@ -572,7 +572,12 @@ class _StateAnswer(Struct, rename="pascal"):
     health: _HealthAnswer | None = None
 
 
+class _CheckSettings(Struct, rename="pascal"):
+    retries: int = 0
+
+
 class _ConfigAnswer(Struct, rename="pascal"):
+    healthcheck: _CheckSettings | None = None
     image: str = ""
     stop_signal: str = ""
     labels: dict[str, str] | None = None
@@ -644,6 +649,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         started_s=unix_s(state.started_at),
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
         failed_check=_failure_of(state.health.log[-1]) if state.health and state.health.log else "",
+        check_retries=answer.config.healthcheck.retries if answer.config.healthcheck else 0,
     )
 
 

@@ -4,6 +4,7 @@ A *find* is the data of one container. A *fill* copies the files of a service's 
 the release that mounts it. `planner/unsaved/` decides about both.
 """
 
+import math
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
@@ -21,6 +22,8 @@ KEPT_PREFIX = "skep-kept-"
 
 NO_FILL = "none"
 """The choice of a user who wants a new volume to start empty."""
+
+_BLOCK_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +95,7 @@ class Find:
     is_found: a search has found the data. Otherwise the find only stands for the source of a fill.
     is_kept_for_fill: only a fill has kept its container, which Swarm would have deleted in time.
     is_passed_over: the service has got a volume in its place, without this data.
+    left_out: the paths of its first files that a fill has not copied, if the volume has got the others.
     """
 
     service: str
@@ -109,6 +113,7 @@ class Find:
     is_passed_over: bool = False
     created_s: float = 0.0
     ended_s: float = 0.0
+    left_out: tuple[str, ...] = ()
 
     @property
     def places(self) -> list[str]:
@@ -128,7 +133,7 @@ class FillState(StrEnum):
     """The steps of a fill, in order. Each is stored before its work begins."""
 
     DUE = "due"
-    """It waits until a workload is about to mount the volume."""
+    """It waits until a workload is about to mount the volume, and until a trial copy has succeeded."""
     STOPPING = "stopping"
     COPYING = "copying"
     FILLED = "filled"
@@ -145,7 +150,7 @@ class Fill:
     chosen: the ID of the container whose database it takes, if a user has had to choose.
     source_ids: the containers that had files when it stopped its services. It waits until it can read them all.
     unread_ids: the containers that its plan could not read, and has named. It waits for any other that it cannot read.
-    node_ids: the nodes on which it has begun to write.
+    node_ids: the nodes on which it has begun to write, after it has seen that the volume is empty there.
     error: why it cannot go on.
     is_cancelled: a user has given it up. An unfinished copy is removed.
     """
@@ -177,12 +182,41 @@ class Fill:
 
 @dataclass(frozen=True, slots=True)
 class FillPart:
-    """A folder of a container that a fill copies, without the `skipped` paths. `is_database`: it is an SQLite file."""
+    """A folder of a container that a fill copies, without the `skipped` paths.
+
+    is_database: it is an SQLite file.
+    is_fragile: the container runs, and one late health check would end it. So only the start of the part is read.
+    """
 
     container: str
     path: str
     skipped: tuple[str, ...] = ()
     is_database: bool = False
+    is_fragile: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class FillSize:
+    """The room that a copy takes on a disk. `files` counts all entries. An Engine writes the holes of files out."""
+
+    size_bytes: int = 0
+    files: int = 0
+
+    def __add__(self, other: "FillSize") -> "FillSize":
+        return FillSize(self.size_bytes + other.size_bytes, self.files + other.files)
+
+    def with_file(self, size_bytes: int) -> "FillSize":
+        """The size with one more entry, which takes whole blocks, and at least one."""
+        blocks = max(1, math.ceil(size_bytes / _BLOCK_BYTES))
+        return self + FillSize(blocks * _BLOCK_BYTES, 1)
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOut:
+    """A container's file that a fill has not copied, because the volume has something else in its place."""
+
+    container: str
+    path: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.alarm import Alarm
 from skep.controller.loop.supervisor import Supervisor
+from skep.controller.unsaved.copies import FillCopies
 from skep.controller.unsaved.fills import Fills
 from skep.controller.unsaved.keeper import Keeper
 from skep.controller.unsaved.watch import UnsavedWatch
@@ -23,10 +24,8 @@ class UnsavedFeature(Feature):
         )
         self.fills = Fills(
             core.unsaved,
-            core.unsaved_guard.sources,
+            FillCopies(core.unsaved_guard.sources, core.node_facts, core.pins),
             keeper,
-            core.node_facts,
-            core.pins,
             core.catalog,
             request_holds,
             core.event_log,
@@ -43,4 +42,4 @@ class UnsavedFeature(Feature):
         supervisor.repeat("kept containers", self._watch.follow, self._watch.alarm)
         self._records.documents.listeners.append(self.fills.resume)
         for cluster in self._records.documents.known:
-            self.fills.resume(cluster)
+            self.fills.take_over(cluster)

@@ -1,22 +1,26 @@
 """Stores the finds and the fills of each cluster. They must outlast the power cut that ends a container."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 
 from skep.controller.state.documents import Documents
 from skep.controller.state.leader_store import LeaderStore
 from skep.model.unsaved import Fill, Find, UnsavedRecord
-from skep.store.documents import UNSAVED_PATH
+from skep.store.documents import UNSAVED_PATH, SpecDocument
 
 _EMPTY = UnsavedRecord()
 
 
+async def _start_nothing(cluster: str, volume: str, waiting: SpecDocument) -> None:
+    pass
+
+
 class UnsavedRecords:
-    """Reads and changes the records. `start_fill` takes the cluster and the volume of a fill that is needed now."""
+    """Reads and changes the records. `start_fill` takes a fill's cluster and volume, and a workload that needs it."""
 
     def __init__(self, store: LeaderStore) -> None:
         self.documents = Documents(store, UNSAVED_PATH, UnsavedRecord)
-        self.start_fill: Callable[[str, str], None] = lambda cluster, volume: None
+        self.start_fill: Callable[[str, str, SpecDocument], Awaitable[None]] = _start_nothing
 
     async def of(self, cluster: str) -> UnsavedRecord:
         return await self.documents.get(cluster) or _EMPTY

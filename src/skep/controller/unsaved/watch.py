@@ -82,7 +82,7 @@ class UnsavedWatch:
                 await self._keeper.follow(cluster, specs)
             record = await self._records.of(cluster)
             shown = (as_shown(find, specs.get(find.service), record.fills) for find in record.finds)
-            problems += unsaved_problems(cluster, filter(None, shown))
+            problems += unsaved_problems(cluster, filter(None, shown), record.fills)
         self._publish("mounts", problems)
         has_finds = any(record.finds for record in self._records.documents.known.values())
         return self._clock.wall_s() + FOLLOW_S if has_finds else math.inf

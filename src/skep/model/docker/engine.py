@@ -257,6 +257,7 @@ class Container:
     started_s: the Unix time of its last start. 0 in a list, and if it has never run.
     binds: the targets of its mounts that are no volumes. Empty in a list.
     failed_check: the output of its last health check, or else its exit code, if that has failed. Empty in a list.
+    check_retries: the failed health checks in a row that make it unhealthy. 0 for Docker's default, and in a list.
     """
 
     id: str
@@ -277,6 +278,7 @@ class Container:
     started_s: float = field(default=0.0, compare=False)
     failed_check: str = field(default="", repr=False, compare=False)
     binds: tuple[str, ...] = field(default=(), compare=False)
+    check_retries: int = field(default=0, repr=False, compare=False)
 
 
 KILLED_CODE = 137

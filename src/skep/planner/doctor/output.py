@@ -95,6 +95,12 @@ def disks(log: Sequence[LogLine]) -> NodeDisks | None:
     return NodeDisks(found[0], max(others, key=lambda disk: disk.level, default=None), _kills(log))
 
 
+def volumes_disk(log: Sequence[LogLine]) -> DiskUse | None:
+    """The file system of the volumes, which `disk_job` prints last. None until its result is complete."""
+    found = _file_systems(log)
+    return found[-1] if found and _has_line(log, "measured") else None
+
+
 def _is_same(disk: DiskUse, other: DiskUse) -> bool:
     """Whether two readings are of the same file system.
 

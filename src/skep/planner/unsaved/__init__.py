@@ -10,4 +10,5 @@ Swarm deletes such files with their task. No spec shows an image's `VOLUME`, or 
 - `settlements.py` says what a command that goes ahead changes in the stored finds and fills.
 - `keeping.py` decides which ended containers stay, and `problems.py` reports all finds.
 - `fills.py` plans the copy into a new volume, and keeps its services from starting without it.
+- `merging.py` joins the folders of several containers for that copy, and `room.py` says whether it fits.
 """

@@ -18,13 +18,25 @@ from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import VolumeTrouble
 from skep.model.swarm.service_drain import UNDONE_LABEL
 from skep.model.swarm.service_stop import with_bar
-from skep.model.unsaved import NO_FILL, DataFolder, Fill, FillMount, FillPart, FillState, Find, ListedFile, Listing
+from skep.model.unsaved import (
+    NO_FILL,
+    SQLITE_COMPANIONS,
+    DataFolder,
+    Fill,
+    FillMount,
+    FillPart,
+    FillState,
+    Find,
+    LeftOut,
+    ListedFile,
+    Listing,
+)
 from skep.model.volumes.volumes import is_local, local_volumes, mount_of, volumes_on
 from skep.planner.explain.object_problems import listing
 from skep.planner.render.anonymous_volumes import clean_path, is_named_by_docker
 from skep.planner.render.constraints import is_open
 from skep.planner.unsaved.data_folders import CONTROL_FILES, SQLITE_ENDINGS, server_folder, takes
-from skep.planner.unsaved.engine_search import databases_in, is_written
+from skep.planner.unsaved.engine_search import databases_in, is_written, mounts_below
 from skep.planner.unsaved.keeping import is_copying
 from skep.planner.unsaved.reports import is_taken
 from skep.planner.volumes.databases import database_volumes
@@ -32,6 +44,9 @@ from skep.planner.volumes.live_containers import is_guarded, is_kept
 from skep.planner.volumes.pins import unmet_constraints, waiting
 
 ID_PREFIX_MIN = 6
+
+LEFT_OUT_MAX = 5
+"""The most files that a fill names for one container."""
 
 # --- New mounts
 
@@ -80,6 +95,18 @@ def is_mounted(fill: Fill, spec: WorkloadSpec) -> bool:
     return any(mount.source == fill.volume for mount in spec.mounts)
 
 
+def fellows(fill: Fill, fills: Sequence[Fill], specs: Sequence[WorkloadSpec]) -> list[Fill]:
+    """The other due fills that a service of this one waits for. Its stop helps only if they can succeed too."""
+    due = (other for other in fills if other.state is FillState.DUE and other.volume != fill.volume)
+    own = [spec for spec in specs if spec.name in fill.services]
+    return [other for other in due if any(is_mounted(other, spec) for spec in own)]
+
+
+def stopped_services(fills: Sequence[Fill]) -> set[str]:
+    """The names of the services that the fills have stopped, or are stopping."""
+    return {name for fill in fills if fill.is_open for name in fill.services}
+
+
 def target_nodes(fill: Fill, specs: Sequence[WorkloadSpec], nodes: Sequence[Node]) -> list[Node]:
     """The node of the volume's pin. Without one, each node has a volume of its own, so all that may run a replica."""
     pinned = [node for node in nodes if fill.volume in volumes_on(node)]
@@ -113,6 +140,10 @@ class Source:
     @property
     def id(self) -> str:
         return self.container.id[:12]
+
+    @property
+    def is_running(self) -> bool:
+        return self.container.state in ("running", "paused")
 
 
 def has_own_files(container: Container, target: str) -> bool:
@@ -209,22 +240,54 @@ def _life(source: Source, now_s: float) -> str:
     def ago(time_s: float) -> str:
         return f"{age_text(now_s - time_s)} ago"
 
-    state = "runs" if source.container.state in ("running", "paused") else "has ended"
+    state = "runs" if source.is_running else "has ended"
     return f"started {ago(source.container.started_s)}, last wrote {ago(source.written_s)}, and {state}"
 
 
-def parts_of(source: Source, nested: Collection[str]) -> Iterator[FillPart]:
-    """The parts that a source gives. `nested` are the targets of the mounts inside the folder."""
-    id = source.container.id
-    yield from (FillPart(id, path, is_database=True) for path in source.mount.databases if path in source.databases)
+def parts_of(source: Source) -> Iterator[FillPart]:
+    """The parts that a source gives."""
+    container = source.container
+    mount = source.mount
+    is_fragile = source.is_running and bool(container.health) and container.check_retries == 1
+    part = FillPart(container.id, mount.target, is_fragile=is_fragile)
+    yield from (replace(part, path=path, is_database=True) for path in mount.databases if path in source.databases)
     if source.has_folder:
-        yield FillPart(id, source.mount.target, tuple(nested))
+        yield replace(part, skipped=tuple(mounts_below(container, mount.target)))
 
 
-def after_fill(find: Find, fill: Fill, sources: Sequence[Source]) -> Find:
+def left_out_paths(fill: Fill, sources: Sequence[Source], left_out: Sequence[LeftOut]) -> dict[str, list[str]]:
+    """The paths of the files that the fill has left out, by container ID. Its plan has named the rival databases."""
+    first = in_order(fill, sources)[0]
+    passed_over = {
+        LeftOut(source.container.id, path + ending)
+        for source in rivals(sources)
+        for path in source.databases
+        for ending in ("", *SQLITE_COMPANIONS)
+        if source is not first
+    }
+    paths: dict[str, list[str]] = {}
+    for file in left_out:
+        if file not in passed_over:
+            paths.setdefault(file.container, []).append(file.path)
+    return paths
+
+
+def filled_text(fill: Fill, sources: Sequence[Source], left_out: Mapping[str, Sequence[str]]) -> str:
+    """Say which files the volume has got. `left_out` are the `left_out_paths`."""
+    copied = listing([source.id for source in in_order(fill, sources)])
+    sentences = [f"volume {fill.volume} has the files of container {copied}"]
+    for id, paths in left_out.items():
+        more = f" and {len(paths) - LEFT_OUT_MAX} more" if len(paths) > LEFT_OUT_MAX else ""
+        named = ", ".join(paths[:LEFT_OUT_MAX])
+        sentences.append(f"It has other files in the place of {named}{more} of {id[:12]}, which stays kept")
+    return ". ".join(sentences)
+
+
+def after_fill(find: Find, fill: Fill, sources: Sequence[Source], left_out: Mapping[str, Sequence[str]]) -> Find:
     """The find once the fill has its files. A container that has nothing else is given up.
 
-    One that skep has kept after a crash stays if the user has chosen another database, since that may be a slip.
+    One with `left_out_paths` stays. One that skep has kept after a crash also stays if the user has chosen another
+    database, since that may be a slip.
     """
     if all(source.container.id != find.container for source in sources):
         return find
@@ -232,6 +295,8 @@ def after_fill(find: Find, fill: Fill, sources: Sequence[Source]) -> Find:
     passed_over = {source.container.id for source in rivals(sources) if source is not first}
     if find.container in passed_over and not find.is_kept_for_fill:
         return replace(find, is_passed_over=True)
+    if paths := left_out.get(find.container):
+        return replace(find, is_passed_over=True, left_out=tuple(paths[:LEFT_OUT_MAX]))
     rest = tuple(folder for folder in find.folders if not is_taken(find, folder, [fill]))
     return replace(find, folders=rest) if rest else replace(find, is_given_up=True)
 
@@ -263,6 +328,7 @@ def fill_note(fill: Fill, sources: Sequence[Source]) -> Risk:
     text = f"volume {fill.volume} gets {data}{place}{rest} from container {first.id} of {first.mount.service}"
     if with_files := [source.id for source in others if source.has_folder]:
         text += f", and the missing files from {listing(with_files)}"
+        text += ". A container stays kept if the volume gets another version of one of its files"
     if passed_over := [source.id for source in rivals(sources) if source is not first]:
         text += f". It does not get the database of {listing(passed_over)}"
     empty = f"For an empty volume, pass `--fill {fill.volume}={NO_FILL}`"
@@ -317,14 +383,28 @@ def fill_block(spec: WorkloadSpec, fills: Sequence[Fill]) -> tuple[str, VolumeTr
         has_mount = is_mounted(fill, spec)
         if has_mount and fill.error:
             cause = f"volume {fill.volume} cannot be filled: {fill.error}"
-            return cause, waiting(
-                cause, f"skep tries again. For an empty volume, deploy with `--fill {fill.volume}={NO_FILL}`."
-            )
+            return cause, waiting(cause, _after_failure(fill, is_stopped=spec.name in stopped_services(fills)))
         if has_mount and not fill.has_files:
             return f"volume {fill.volume} is being filled with the files of {listing(sorted(fill.services))}", None
         if fill.is_open and spec.name in fill.services and not has_mount:
             return f"it stays stopped until it gets volume {fill.volume}, into which skep moves its files", None
     return "", None
+
+
+def _after_failure(fill: Fill, *, is_stopped: bool) -> str:
+    """The advice for a workload whose fill has an error."""
+    if not is_stopped:
+        return "skep has stopped no container for it."
+    return (
+        "The service stays stopped, and starts once a copy succeeds: skep tries again, and keeps the containers "
+        f"with the files. To start it without them, deploy with `--fill {fill.volume}={NO_FILL}`."
+    )
+
+
+def failed_volumes(fills: Sequence[Fill], services: Collection[str]) -> tuple[str, ...]:
+    """The volumes of these services whose fills have an error."""
+    failed = (fill for fill in fills if fill.error and not fill.is_cancelled)
+    return tuple(fill.volume for fill in failed if fill.services.intersection(services))
 
 
 def lacking_volume(service: JsonObject, fills: Sequence[Fill]) -> str:

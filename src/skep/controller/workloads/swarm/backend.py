@@ -316,7 +316,7 @@ class ServiceBackend:
                 await resolved.before_acting()  # the pins say where the files go
             for fill in actuator.fills():
                 if is_mounted(fill, workload.spec) and not must_not_run(document):
-                    records.start_fill(workload.cluster, fill.volume)
+                    await records.start_fill(workload.cluster, fill.volume, document)
 
         desired = replace(resolved.desired, hold=hold, volume_trouble=trouble)
         return replace(resolved, desired=desired, poll_s=MOVES_POLL_S, before_acting=start_fills)
