@@ -42,9 +42,16 @@ def aftermath(
             yield from (plain(f"{when}, {domain.name} {domain.result}.") for domain in found)
         if any(domain.is_down for domain in found) and (ways := ways_out(stack, views)):
             yield from ways
+        elif "FillFailed" in reasons:
+            yield way_to_fill(stack)
         elif not is_undone:
             yield from data_note(stack) if _may_have_changed_data(stack) else ()
             yield from ways_back(client, [stack])
+
+
+def way_to_fill(stack: KeyView) -> str:
+    """The advice after a failed fill. A rollback would save no file, and start no service."""
+    return plain(f"Fix the cause, and run `skep stack retry {stack['name']} --wait`.")
 
 
 def data_note(stack: KeyView) -> Iterator[str]:

@@ -229,6 +229,8 @@ def _pull_rule(cause: Cause | None) -> Rule:
 def _failed_deploy_rule(stated: dict[str, Condition]) -> Rule:
     if "ObjectMissing" in stated:
         return DEPLOY_AGAIN
+    if "FillFailed" in stated:
+        return RULES["FillFailed"]
     return RULES["DeployHeld"] if "DeployHeld" in stated else RULES["DeployFailed"]
 
 

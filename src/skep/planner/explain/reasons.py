@@ -88,6 +88,7 @@ RULES = {
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout{commit}", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation}{commit} stopped", _FIX_RELEASE, _UNDO, ""),
     "DeployHeld": Rule(AT_ONCE, "the deploy of generation {generation}{commit} is blocked", _FIX_AND_RETRY, _RETRY, ""),
+    "FillFailed": Rule(AT_ONCE, "the deploy of generation {generation}{commit} stopped", _FIX_AND_RETRY, _RETRY, ""),
     "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
     "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),

@@ -28,6 +28,7 @@ REMOVED_ELSEWHERE = "RemovedElsewhere"
 STACK_REMOVED = "StackRemoved"
 PREPARING = "Preparing"
 DEPLOY_HELD = "DeployHeld"
+FILL_FAILED = "FillFailed"
 JOBS_UNDONE = "JobsUndone"
 
 TOLERATED_S = {
@@ -193,6 +194,7 @@ class StackFacts:
     jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
     keeps_images: the deploy looks up no tag and restores no digest, so an unchanged service keeps its containers.
+    unfilled: the new volumes of its services whose fills have an error.
     """
 
     generation: int
@@ -217,6 +219,7 @@ class StackFacts:
     trial: Trial = Trial()
     closed_databases: frozenset[str] = frozenset()
     keeps_images: bool = False
+    unfilled: tuple[str, ...] = ()
 
     @property
     def awaits_start(self) -> bool:
@@ -554,6 +557,8 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.WAITING, True, "Held" if facts.cluster.hold else "ObjectMissing", hold)
     elif facts.gated.failure:
         yield Condition(ConditionType.WAITING, True, DEPLOY_HELD, "the deploy has changed no service")
+    elif facts.unfilled and plan.failure:
+        yield Condition(ConditionType.WAITING, True, FILL_FAILED, f"not filled: {', '.join(facts.unfilled)}")
     if facts.data_note:
         kind = ConditionType.DATA_NOT_ROLLED_BACK
         yield Condition(kind, True, kind.value, facts.data_note)

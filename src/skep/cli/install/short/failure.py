@@ -9,7 +9,7 @@ from skep.cli.responses import DeployView, KeyView
 from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import INDENT, localised, plain
 from skep.cli.views.domain_lines import Domain, domains, notes, results_text
-from skep.cli.waits.failed_release import data_note, may_roll_back, ways_out, workloads_of
+from skep.cli.waits.failed_release import data_note, may_roll_back, way_to_fill, ways_out, workloads_of
 from skep.cli.waits.url_wait import with_new_probes
 from skep.cli.waits.wait import ProgressLine
 from skep.model import suggest
@@ -131,6 +131,9 @@ class FailedRelease:
     def _advice(self, found: Sequence[Domain]) -> Iterator[str]:
         """Advise a rollback only if that may have something to bring back."""
         if self._is_held:
+            return
+        if _message(self.stack, "FillFailed"):
+            yield way_to_fill(self.stack)
             return
         if any(domain.is_down for domain in found) and (ways := ways_out(self.stack, self.views)):
             yield from ways
