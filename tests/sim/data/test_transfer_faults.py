@@ -12,6 +12,7 @@ from skep.planner.volume_backups import orders, steps
 from skep.planner.volume_backups.orders import order_of
 from skep.planner.volume_backups.transitions import steps_of
 from tests.fakes.instances import Machine
+from tests.fakes.restic import Content
 from tests.sim.data.transfer_run import (
     BACKUP,
     FAULTS,
@@ -64,12 +65,14 @@ def run_transfer(
 ) -> None:
     """Start a transfer that takes this step, and run the test with its source and target.
 
-    A restore measures only a target without data.
+    A restore measures only a target whose volume exists, and is empty.
     """
 
     async def start_and_test(world: tuple[Shop, Machine, Machine]) -> None:
         shop, source, other = world
         target = other if kind is MOVE or step is TransferStep.MEASURE else source
+        if kind is RESTORE and step is TransferStep.MEASURE:
+            shop.restic.put(target.host, "shop_data", Content())
         await shop.start(kind, node="" if kind is BACKUP else target.id, force=True)
         await test(shop, source, target)
 
