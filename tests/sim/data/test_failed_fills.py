@@ -51,6 +51,7 @@ async def test_a_fill_without_room_writes_nothing_and_stops_nothing(notes: Notes
     problems = await notes.problems(90)
     assert (notes.container, notes.files.writes_s) == (first, [])
     assert "Add no further mount" in problems["UnsavedFiles"]
+    assert "DataMayBeMigrated" not in str(await notes.project.core.status.view(SHOP))
     [failed] = (one for one in await notes.project.core.status.problems() if one.reason == "DeployFailed")
     assert ("has 170MiB free, and needs 250MiB" in failed.error, failed.command) == (True, "skep stack retry shop")
     set_disks(notes, ROOMY)

@@ -64,7 +64,7 @@ from skep.planner.stacks.deploy import (
 )
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.stacks.stops import next_stops
-from skep.planner.unsaved.fills import failed_volumes
+from skep.planner.unsaved.fills import failed_fills
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, StackOwner
@@ -431,7 +431,7 @@ class StackReconciler:
             jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),
             keeps_images=not (_resolves_tags(document) or deploy.images or deploy.restores or deploy.reruns),
-            unfilled=failed_volumes(self._workloads.fills(), views),
+            failed_fills=failed_fills(self._workloads.fills(), views),
             vanished=removal_block(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=tuple(replace(one, is_untried=True) if one.name in untried else one for one in services),

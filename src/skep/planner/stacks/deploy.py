@@ -12,6 +12,7 @@ from skep.model.lifecycle import Stop
 from skep.model.phrases import NOT_UNDONE, SERVICE_FAILED, without_advice
 from skep.model.stack import Dependency, awaited_jobs
 from skep.model.state import Condition, ConditionType
+from skep.model.unsaved import Fill
 from skep.model.views.views import KeyView, ObjectPlanView
 from skep.planner.explain.messages import (
     CHECK_FAILED,
@@ -194,7 +195,7 @@ class StackFacts:
     jobs_note: names the jobs that a restore has undone, unless this deploy is about to run them.
     closed_databases: the awaited services that are healthy, but do not listen yet.
     keeps_images: the deploy looks up no tag and restores no digest, so an unchanged service keeps its containers.
-    unfilled: the new volumes of its services whose fills have an error.
+    failed_fills: those of its services' new volumes that have an error.
     """
 
     generation: int
@@ -219,7 +220,7 @@ class StackFacts:
     trial: Trial = Trial()
     closed_databases: frozenset[str] = frozenset()
     keeps_images: bool = False
-    unfilled: tuple[str, ...] = ()
+    failed_fills: tuple[Fill, ...] = ()
 
     @property
     def awaits_start(self) -> bool:
@@ -557,8 +558,9 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.WAITING, True, "Held" if facts.cluster.hold else "ObjectMissing", hold)
     elif facts.gated.failure:
         yield Condition(ConditionType.WAITING, True, DEPLOY_HELD, "the deploy has changed no service")
-    elif facts.unfilled and plan.failure:
-        yield Condition(ConditionType.WAITING, True, FILL_FAILED, f"not filled: {', '.join(facts.unfilled)}")
+    elif facts.failed_fills and plan.failure:
+        volumes = ", ".join(fill.volume for fill in facts.failed_fills)
+        yield Condition(ConditionType.WAITING, True, FILL_FAILED, f"not filled: {volumes}")
     if facts.data_note:
         kind = ConditionType.DATA_NOT_ROLLED_BACK
         yield Condition(kind, True, kind.value, facts.data_note)
@@ -588,7 +590,9 @@ def _restored_conditions(facts: StackFacts) -> Iterator[Condition]:
         return
     restored = f"the old containers of {names} were never replaced, and skep keeps that version"
     yield Condition(ConditionType.DRIFTED, True, "SpecRestored", restored)
-    if not facts.restores:
+    never_started = {name for fill in facts.failed_fills for name in fill.services}
+    views = (service.view for service in facts.services if service.restored_after)
+    if not facts.restores and not all(view and view.name in never_started for view in views):
         message = f"{restored}. The failed release may have migrated data. {facts.backup_note}"
         yield Condition(ConditionType.DATA_NOT_ROLLED_BACK, True, "DataMayBeMigrated", message)
 

@@ -401,10 +401,10 @@ def _after_failure(fill: Fill, *, is_stopped: bool) -> str:
     )
 
 
-def failed_volumes(fills: Sequence[Fill], services: Collection[str]) -> tuple[str, ...]:
-    """The volumes of these services whose fills have an error."""
+def failed_fills(fills: Sequence[Fill], services: Collection[str]) -> tuple[Fill, ...]:
+    """The fills of these services that have an error."""
     failed = (fill for fill in fills if fill.error and not fill.is_cancelled)
-    return tuple(fill.volume for fill in failed if fill.services.intersection(services))
+    return tuple(fill for fill in failed if fill.services.intersection(services))
 
 
 def lacking_volume(service: JsonObject, fills: Sequence[Fill]) -> str:
