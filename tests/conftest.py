@@ -39,6 +39,7 @@ gc.set_threshold(20_000)
 # These helpers hold whole scenarios. Without this, their failed assertions show no values.
 pytest.register_assert_rewrite(
     "tests.e2e.stacks.notes",
+    "tests.sim.guards",
     "tests.contract.set_checks",
     "tests.e2e.containers.classic_faults",
     "tests.e2e.exec_checks",

@@ -60,6 +60,7 @@ PARTS = (
         "contract/test_container_files.py",
     ),
     Part("stack_backups", "Backups, restores and drills of whole stacks", "planner/stack_backups"),
+    Part("guards", "Each guard of data, on each road"),
     Part("sandboxes", "Closed copies of stacks", "planner/sandboxes"),
     Part("operations", "Logs, shells, drains, problems and alerts", "planner/alerts planner/logs notify"),
     Part("maintenance", "Patch rounds, checkups and disks", "planner/maintenance planner/doctor planner/disks"),

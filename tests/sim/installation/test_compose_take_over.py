@@ -1,11 +1,9 @@
 """The `./paths` of a stack that takes the place of a Compose project."""
 
-import pytest
-
 from skep.model.docker.engine import Volume
 from skep.model.stacks.risks import Road
 from skep.planner.stacks.compose_projects import PROJECT_LABEL
-from tests.sim.installation.roads import Roads, losses_in
+from tests.sim.installation.roads import Roads
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import stack
 
@@ -15,15 +13,6 @@ SHOP = stack(volumes=["data:/data", "./uploads:/uploads"])
 def add_volume(roads: Roads, name: str, project: str = "") -> None:
     [node] = roads.site.swarm.nodes.values()
     node.host.volumes[name] = Volume(name, {PROJECT_LABEL: project} if project else {}, 0.0)
-
-
-@pytest.mark.parametrize("road", [Road.INSTALL, Road.PUSH, Road.BY_HAND])
-def test_an_empty_path_in_the_place_of_a_compose_project_is_blocked(roads: Roads, road: Road) -> None:
-    add_volume(roads, "shop_data", "shop")
-    blocked = roads.send(road, SHOP)
-    assert not blocked.has_succeeded and "./uploads would start empty" in blocked.told
-    assert losses_in(blocked.told) == ["shop_path.uploads"]
-    roads.accept(blocked, road, SHOP)
 
 
 def test_a_path_passes_once_its_files_are_brought(roads: Roads) -> None:

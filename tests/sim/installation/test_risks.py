@@ -69,15 +69,11 @@ MATRIX = {
     "failure with data": Edit(with_domain("web:1"), with_domain(BAD), "stays stays stays"),
     "failure without data": Edit(stack(), stack("", BAD), "undone undone stays"),
     "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
-    "major version": Edit(ON_16, ON_17, risk=UNREADABLE),
-    "unmounted database": Edit(ON_16, stack("", "postgres:16"), risk="no longer have the data of volume shop_data"),
     "database's parent": Edit(ON_16, AT_PARENT, risk="no longer find its database in volume shop_data"),
-    "backed-up key": Edit(stack("data:/data", top=BACKED_UP), stack("files:/data", top=BACKED_UP)),
     "key": Edit(DATA, RENAMED),
     "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
     "path": Edit(stack("./a:/data", top=COMPOSE), stack("./b:/data", top=COMPOSE), risk="shop_path.a"),
     "target": Edit(DATA, stack("data:/dta"), "warns warns warns", "shop_data at /data, but only at /dta"),
-    "compose": Edit(stack(), stack(top=COMPOSE), risk="adding x-skep.compose"),
 }
 VARIANTS = {
     "folder": Edit(DATA, stack("data:/data", name="store")),
@@ -97,16 +93,12 @@ VARIANTS = {
     "unrelated": Edit(
         stack("data:/data", top=UNSAVED), stack("files:/files", service="app", top=UNSAVED), "warns warns warns"
     ),
-    "backed-up unrelated": Edit(
-        stack("data:/data", top=BACKED_UP), stack("files:/files", service="app", top=BACKED_UP)
-    ),
     "cache": Edit(stack("", WITH_FILES), stack(), PASSES, "loses the files"),
 }
 EDITS = MATRIX | VARIANTS
 IN_CI = {
     *((name, Road.INSTALL) for name in MATRIX),
     ("key", Road.PUSH),
-    ("compose", Road.PUSH),
     ("key", Road.BY_HAND),
 }
 """Each risk on one road, and each road with a risk."""

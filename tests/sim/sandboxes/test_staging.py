@@ -236,14 +236,7 @@ def test_a_removal_is_no_way_around_the_consent(site: SandboxSite) -> None:
     assert "would reach the outside" in site.refused("staging")
 
 
-@pytest.mark.parametrize("is_first", [True, False])
-def test_it_shares_no_volume_with_production(site: SandboxSite, is_first: bool) -> None:
-    file = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}}
-    site.write("wiki", json.dumps(file | {"volumes": {"data": {"name": "staging_data"}}}))
-    site.deploy("staging" if is_first else "wiki")
-    assert "would get the live data of wiki_db" in site.refused("wiki" if is_first else "staging")
-
-
+@pytest.mark.guard
 def test_its_data_replaces_no_production_also_after_its_removal(site: SandboxSite) -> None:
     site.deploy()
     site.add_row("staging_data", "tried")

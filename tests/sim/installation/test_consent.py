@@ -1,13 +1,13 @@
-"""Each blocking risk, by each road, in each kind of stack: it is refused, changes nothing, and passes with the consent.
+"""The consent to a loss: a dry run names it, it works in each kind of stack, and nothing stores it.
 
-The web page sends the requests of the road "api". `tests/web/test_change.py` has its question.
+`tests/sim/guards/` tries each risk on each road.
 """
 
 import json
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from itertools import cycle
+from itertools import cycle, product
 from typing import Any
 
 import pytest
@@ -19,9 +19,7 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import plan_stacks
 from skep.cli.terminal.errors import CommandError
 from skep.model.defaults import NEW_DEFAULTS, OLD_DEFAULTS
-from skep.model.remarks import Severity
 from skep.model.stacks.risks import RiskKind, Road
-from skep.planner.stacks.risks import SEVERITIES
 from skep.planner.volumes.database_logins import ACCEPTED
 from tests.sim.installation.roads import Result, Roads, Stacks, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
@@ -81,19 +79,6 @@ LOSSES = {
     RiskKind.BROKER_RENAMED: Loss(stack(QUEUES), stack(QUEUES, hostname="mq"), "shop_web", 'hostname: "skep-broker"'),
     RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}), "shop", "x-skep.compose can change"),
 }
-ELSEWHERE = {RiskKind.VOLUME_MAYBE_MOVED, RiskKind.OUTDATED_FAILED_BUILD, RiskKind.COMPOSE_PATH_LEFT}
-"""Only a folder shows these. `test_risks.py`, `test_failed_images.py` and `test_compose_take_over.py` have them."""
-
-OF_FILLS = {RiskKind.FILL_UNDECIDED, RiskKind.FILLED_MOUNT_DROPPED}
-"""`tests/sim/data/test_fills.py` has these."""
-
-OF_REMOVALS = {RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED, RiskKind.DATA_LEFT_ON_HOST}
-"""No deploy has these. `tests/sim/sandboxes/test_rescues.py` and `tests/sim/data/test_data_blocks.py` have them."""
-
-OF_SANDBOXES = {RiskKind.SANDBOX_OPENED}
-"""`tests/sim/sandboxes/test_staging.py` has these."""
-
-IN_CI = {*zip(LOSSES, cycle(ROADS), cycle(KINDS), strict=False)}
 
 
 def of_kind(kind: str, stacks: Stacks) -> Stacks:
@@ -150,29 +135,11 @@ def generation(roads: Roads) -> int:
     return int(roads.laptop.get("/v1/stacks/shop")["generation"])
 
 
-def test_the_table_has_each_blocking_risk() -> None:
-    assert {kind for kind, severity in SEVERITIES.items() if severity is Severity.BLOCKED} == {
-        *LOSSES,
-        *ELSEWHERE,
-        *OF_FILLS,
-        *OF_REMOVALS,
-        *OF_SANDBOXES,
-    }
-
-
 @pytest.mark.parametrize(
     ("risk", "road", "kind"),
     [
-        pytest.param(
-            risk,
-            road,
-            kind,
-            id=f"{risk.name}-{road}-{kind}",
-            marks=() if (risk, road, kind) in IN_CI else pytest.mark.slow,
-        )
-        for risk in LOSSES
-        for road in ROADS
-        for kind in KINDS
+        pytest.param(risk, road, kind, id=f"{risk.name}-{road}-{kind}", marks=pytest.mark.slow if index else ())
+        for index, ((risk, kind), road) in enumerate(zip(product(LOSSES, KINDS), cycle(ROADS), strict=False))
     ],
 )
 def test_a_loss_needs_its_name(roads: Roads, risk: RiskKind, road: str, kind: str) -> None:
