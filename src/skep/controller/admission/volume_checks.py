@@ -54,9 +54,9 @@ from skep.planner.volumes.checks import (
     unpinned_data,
     writer_of,
 )
+from skep.planner.volumes.mounting_services import MountingService, declared_service, mounting_services
 from skep.planner.volumes.pins import pinned_by, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
-from skep.planner.volumes.users import VolumeUser, declared_user, volume_users
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
@@ -151,7 +151,7 @@ def _is_part_of(spec: WorkloadSpec, key: Key) -> bool:
     return key == (Key(Kind.STACK, spec.stack.stack) if spec.stack else spec.key)
 
 
-def _unseen_sharing_faults(user: VolumeUser, known: Collection[str]) -> Iterator[Fault]:
+def _unseen_sharing_faults(user: MountingService, known: Collection[str]) -> Iterator[Fault]:
     """Refuse a sandbox's new volumes while the Swarm does not say which services mount them."""
     if user.is_sandboxed and (new := sorted(user.volumes.difference(known))):
         yield Fault(f"cannot see whether other services mount {listing(new)}: the Swarm does not respond. Try again")
@@ -223,12 +223,12 @@ class VolumeChecks:
             return []
         stored = await self.pins.declared(cluster)
         sent = [spec for other in beside for spec in other.workloads]
-        users = volume_users([*stored, *sent], services or ())
-        own = [declared_user(spec) for spec in stored if _is_part_of(spec, request.key)]
+        users = mounting_services([*stored, *sent], services or ())
+        own = [declared_service(spec) for spec in stored if _is_part_of(spec, request.key)]
         known = {volume for user in own for volume in user.volumes}
         faults: list[Fault] = []
         for spec in request.workloads:
-            user = declared_user(spec)
+            user = declared_service(spec)
             passed = () if is_new and user.is_sandboxed else known
             faults += (Fault(text, _mounts_path(spec), lasting=True) for text in sharing_refusals(user, users, passed))
             if services is None:

@@ -30,7 +30,7 @@ from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volume_backups.plans import repository_for
-from skep.planner.volumes.users import VolumeUser, volume_users
+from skep.planner.volumes.mounting_services import MountingService, mounting_services
 from skep.ports import Clock
 from skep.specs.parse import SourceFile
 from skep.specs.short_forms import name_fault
@@ -121,8 +121,8 @@ class Rescues:
             raise RefusedError(f"a stack {name} runs without skep. Choose another name")
         volumes = [*rescue.volumes.values()]
         pins = self.planner.cluster_volumes.pins
-        users = volume_users(await pins.declared(cluster), observed.data.services)
-        if shared := [*sharing_refusals(VolumeUser(name, name, True, frozenset(volumes)), users)]:
+        users = mounting_services(await pins.declared(cluster), observed.data.services)
+        if shared := [*sharing_refusals(MountingService(name, name, True, frozenset(volumes)), users)]:
             raise RefusedError("\n".join(shared))
         if volumes and (taken := await taken_volumes(pins, cluster, observed.data.nodes, volumes)):
             raise RefusedError(taken_volume_text(taken[0], name))

@@ -56,8 +56,8 @@ from skep.planner.volume_backups.freezes import stop_refusal
 from skep.planner.volume_backups.members import CoveredStack, Member
 from skep.planner.volume_backups.plans import repository_for, waived
 from skep.planner.volume_backups.routes import why_closed
+from skep.planner.volumes.mounting_services import mounting_services
 from skep.planner.volumes.sites import site_of
-from skep.planner.volumes.users import volume_users
 from skep.store.documents import SpecDocument
 
 Planned = tuple[StoredStackTransfer, StackTransferPlanView]
@@ -295,7 +295,7 @@ class StackTransferPlanner:
         """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
         specs = await self.cluster_volumes.specs(observed.stack.cluster)
         volumes = [part.volume for part in backup.parts]
-        users = volume_users(specs, observed.data.services)
+        users = mounting_services(specs, observed.data.services)
         if refusals := [*other_stacks.sharing_refusals(observed.stack.name, volumes, users)]:
             raise RefusedError("\n".join(refusals))
 

@@ -3,10 +3,12 @@
 from collections.abc import Collection, Iterator, Sequence
 
 from skep.planner.explain.object_problems import listing
-from skep.planner.volumes.users import VolumeUser
+from skep.planner.volumes.mounting_services import MountingService
 
 
-def sharing_refusals(user: VolumeUser, users: Sequence[VolumeUser], passed: Collection[str] = ()) -> Iterator[str]:
+def sharing_refusals(
+    user: MountingService, users: Sequence[MountingService], passed: Collection[str] = ()
+) -> Iterator[str]:
     """Refuse each volume that `user` would share across the border of a sandbox, except for the `passed` ones."""
     outsiders = [other for other in users if other.stack != user.stack]
     for volume in sorted(user.volumes.difference(passed)):

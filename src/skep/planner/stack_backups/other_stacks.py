@@ -13,7 +13,7 @@ from skep.model.restic.restic import Listing
 from skep.planner.explain.object_problems import listing
 from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volume_backups.reports import ID_SHOWN
-from skep.planner.volumes.users import VolumeUser
+from skep.planner.volumes.mounting_services import MountingService
 
 
 def offered_to(found: Listing, stack: str) -> Listing:
@@ -89,7 +89,7 @@ def _targets(backup: BackupSet, stack: CoveredStack) -> dict[str, str]:
     return targets
 
 
-def sharing_refusals(stack: str, volumes: Collection[str], users: Sequence[VolumeUser]) -> Iterator[str]:
+def sharing_refusals(stack: str, volumes: Collection[str], users: Sequence[MountingService]) -> Iterator[str]:
     """Refuse each volume that a service outside the stack mounts: the restore would replace that one's live data."""
     for volume in volumes:
         if others := {user.name for user in users if volume in user.volumes and user.stack != stack}:

@@ -49,7 +49,7 @@ from skep.planner.volume_backups import transitions
 from skep.planner.volume_backups.marks import WENT_BACK
 from skep.planner.volume_backups.reports import undo_commands
 from skep.planner.volume_backups.transitions import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
-from skep.planner.volumes.users import volume_users
+from skep.planner.volumes.mounting_services import mounting_services
 
 BACKUP = StackTransferKind.BACKUP
 RESTORE = StackTransferKind.RESTORE
@@ -535,7 +535,7 @@ def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts
     assert observed is not None
     if refusal and isinstance(refusal.outcome, JobFailure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
-    users = volume_users((), observed.data.services) if transfer.source_stack else ()
+    users = mounting_services((), observed.data.services) if transfer.source_stack else ()
     if shared := [*sharing_refusals(transfer.stack, stored.items_by_volume, users)]:
         return _step_failed(stored, step, "; ".join(shared), facts)
     # The files that one version of a database has made from a dump may not suit another version.

@@ -15,7 +15,7 @@ from skep.model.volumes.volumes import local_volumes
 
 
 @dataclass(frozen=True, slots=True)
-class VolumeUser:
+class MountingService:
     """A service with its named volumes. `stack` is empty outside a stack."""
 
     name: str
@@ -24,20 +24,22 @@ class VolumeUser:
     volumes: frozenset[str]
 
 
-def declared_user(spec: WorkloadSpec) -> VolumeUser:
-    """A workload as a user of volumes. Its service may not exist yet."""
+def declared_service(spec: WorkloadSpec) -> MountingService:
+    """The service of a workload, which may not exist yet."""
     stack = spec.stack.stack if spec.stack else ""
     is_sandboxed = spec.stack is not None and SANDBOX_LABEL in object_at(spec.stack.body, "Labels")
     volumes = frozenset(mount.source for mount in spec.mounts if mount.type == "volume" and mount.source)
-    return VolumeUser(spec.name, stack, is_sandboxed, volumes)
+    return MountingService(spec.name, stack, is_sandboxed, volumes)
 
 
-def volume_users(specs: Iterable[WorkloadSpec], services: Iterable[Service] = ()) -> list[VolumeUser]:
+def mounting_services(specs: Iterable[WorkloadSpec], services: Iterable[Service] = ()) -> list[MountingService]:
     """The workloads and the Swarm's services. skep's own jobs are left out, since each acts for one of those."""
-    users = [*map(declared_user, specs)]
+    users = [*map(declared_service, specs)]
     for service in services:
         labels = service.labels
         if labels.keys().isdisjoint((HELPER_LABEL, OWNER_LABEL, RUN_LABEL)):
             volumes = frozenset(local_volumes(service.spec))
-            users.append(VolumeUser(service.name, labels.get(NAMESPACE_LABEL, ""), SANDBOX_LABEL in labels, volumes))
+            users.append(
+                MountingService(service.name, labels.get(NAMESPACE_LABEL, ""), SANDBOX_LABEL in labels, volumes)
+            )
     return users
