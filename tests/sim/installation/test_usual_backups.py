@@ -26,6 +26,7 @@ from tests.fakes.restic import REPOSITORY
 from tests.sim.installation.roads import Roads, roads
 from tests.sim.installation.test_folder_stacks import WEB, Laptop
 from tests.sim.installation.test_rebuild import Admin, new_site
+from tests.sim.installation.test_risks import DATA
 from tests.sim.stack_files import SHOP
 
 __all__ = ["roads"]
@@ -172,3 +173,10 @@ def test_a_rebuild_starts_nothing_empty_beside_an_unreadable_repository(
         assert not admin.started_empty
         rebuilder(admin, "shop_uploads", "wiki_pages").deliver(admin, lambda: None)
         assert admin.rows() == {"shop_uploads": (), "wiki_pages": ()}
+
+
+def test_a_push_waits_for_the_repository_of_an_implied_policy(roads: Roads) -> None:
+    roads.laptop.run(roads.site.core.restic_jobs.repositories.access.put(REPOSITORY.name, None))
+    pushed = roads.send(Road.PUSH, DATA)
+    assert "its repository has not opened" in pushed.told
+    assert (pushed.has_succeeded, roads.site.images()) == (False, {})
