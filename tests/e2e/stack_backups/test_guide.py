@@ -62,7 +62,7 @@ def test_a_bind_mount_becomes_part_of_a_set_that_is_drilled_and_restored(swarm: 
     undo = follow("Restore", backup).partition("this restore, run:\n")[2]
     assert data() == ("1", ".a")
     for line in (*undo.splitlines(), "skep wait stack/shop"):
-        run(line)
+        run(line.removesuffix(" &&"))
     assert data() == ("2", "b")
 
     swarm.exec("shop_web", "sh", "-c", "echo saved >/uploads/logo.png")

@@ -119,7 +119,8 @@ def test_one_stop_gives_one_point_in_time_and_a_restore_can_be_undone(shop: Shop
     output = shop.run("restore", "--yes", *WAIT)
     newest, restored = shop.restart()
     assert (newest > restored == saved, shop.swarm.exec("shop_web", "ls", "/spool").split()) == (True, ["mail"])
-    for command in re.findall(r"skep ((?:stack (?:stop|start)|volume restore) [\w -]+)", output):
+    undo = output.partition("this restore, run:")[2]
+    for command in re.findall(r"skep ((?:stack (?:stop|start)|volume restore) [\w -]+)", undo):
         shop.swarm.skep.run(*command.split())
     assert (shop.restart()[1], shop.swarm.exec("shop_web", "ls", "/spool").split()) == (newest, [])
 
