@@ -188,6 +188,7 @@ def test_a_route_has_the_volumes_that_must_stay_together(asked, survey, expected
         ),
         (RESTORE, swarm(B, declared("data", disposable=True)), "skep cannot restore into volume data"),
         (RESTORE, A_DOWN, "volume data is on node a, which is down. Add --node"),
+        (AS_COPY, swarm(A, node("b", "copy", state="down"), DB), "volume copy is on node b, which is down. Add --node"),
         (RESTORE, STRAYED, "volume data has its earlier data on node a, and a newer copy on node b"),
         (RESTORE, swarm(B, ONLY_ON_A), "no node fits volume data: no active node satisfies node.hostname==a"),
         (RESTORE, swarm(B, node("c")), "no service mounts volume data yet"),

@@ -211,6 +211,8 @@ def _given_node(
     if request.original:
         volumes += volumes_sharing_node(survey, request.original)
     homes = {volume: node for volume in volumes if (node := survey.site(volume).node)}
+    if not request.stack and volumes[0] in homes:  # a single volume leaves its home only for the named node
+        homes = {volumes[0]: homes[volumes[0]]}
     node = next((home for home in homes.values() if not why_closed(home)), named)
     if node is None and homes:
         # A node that is down may return with newer data, so only a user takes its volumes elsewhere.
