@@ -376,6 +376,19 @@ async def test_the_undo_of_a_volumes_restore_ends_the_mark(app: Application) -> 
 
 
 @with_application
+async def test_an_undo_after_the_advised_run_asks_for_no_further_run(app: Application) -> None:
+    snapshots = await with_files(app)
+    await release(app, 2)
+    _, restored = await restore_volume(app, DATA, snapshots[DATA])
+    run = await app.core.runs.start(RunRequest(JOB, "ann"))
+    await end_job(app, 0, run.name)
+    await app.core.runs.get(JOB, run.name, wait_s=60)
+    notes, _ = await restore_volume(app, DATA, restored.saved_snapshot)
+    assert JOB not in notes
+    assert not await is_marked(app)
+
+
+@with_application
 async def test_the_restore_of_a_databases_files_alone_undoes_its_job(app: Application) -> None:
     await with_files(app)
     backup = await app.core.sets.get("shop")

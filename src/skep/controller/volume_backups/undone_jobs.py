@@ -87,6 +87,8 @@ class UndoneJobs:
             if spec.stack and spec.stack.stack != transfer.stack:
                 written[spec.stack.stack].update(kept_volumes(spec, written=True))
         times_s = self._data_times(restore)
+        saved = {item.saved for earlier in self.pins.transfers.restores(transfer.cluster) for item in earlier.items}
+        is_undo = all(item.snapshot and item.snapshot in saved for item in restore.items)
         backups = {}
         for stack, volumes in written.items():
             own_times_s = {volume: time_s for volume, time_s in times_s.items() if volume in volumes}
@@ -95,7 +97,8 @@ class UndoneJobs:
             marks = (await self._reviewed(self.records.document(stack))).job_marks
             if jobs := await self._jobs(stack, {mark.job for mark in marks}):
                 is_partial = not volumes.issubset(times_s)
-                backups[stack] = rules.of_volumes(restore, own_times_s, jobs, marks, is_partial=is_partial)
+                backup = rules.of_volumes(restore, own_times_s, jobs, marks, is_partial=is_partial)
+                backups[stack] = replace(backup, is_undo=is_undo)
         return backups
 
     def _data_times(self, restore: StoredTransfer) -> dict[str, float]:
@@ -192,6 +195,7 @@ class UndoneJobs:
             tasks=seen.actuator.tasks if seen and isinstance(seen.actuator, ServiceActuator) else (),
             runs=runs.history.of_job if runs else (),
             images=_images(workload),
+            spec_s=_spec_s(workload),
         )
 
 
@@ -220,6 +224,10 @@ def _images(workload: SpecDocument) -> tuple[tuple[float, str], ...]:
 
 def _changed_s(workload: SpecDocument) -> float:
     """The wall time of the revision that has brought the workload's spec, or that has last run it again."""
-    rerun = workload.restarted.generation if workload.restarted else 0
-    same = takewhile(lambda revision: revision.spec == workload.spec and revision.generation >= rerun, workload.history)
+    return _spec_s(workload, workload.restarted.generation if workload.restarted else 0)
+
+
+def _spec_s(workload: SpecDocument, since: int = 0) -> float:
+    """The wall time from which the workload has had its spec, without the generations before `since`."""
+    same = takewhile(lambda revision: revision.spec == workload.spec and revision.generation >= since, workload.history)
     return min((revision.when_s for revision in same), default=0.0)

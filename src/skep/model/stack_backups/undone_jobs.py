@@ -13,6 +13,7 @@ class RestoredBackup:
     owner: the owner ID of the stack's restore, or else that of the transfer of its volumes.
     images: as in `BackupSet`.
     is_partial: the restore leaves some of the stack's backed-up volumes as they are.
+    is_undo: the data is that which an earlier restore has replaced.
     """
 
     owner: str
@@ -20,6 +21,7 @@ class RestoredBackup:
     set_s: float
     images: tuple[tuple[str, str], ...] = ()
     is_partial: bool = False
+    is_undo: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ class JobFacts:
 
     volumes: those that it mounts. databases: the volumes of its stack's databases.
     has_completed: its ledger says so. That outlives its `tasks`.
-    changed_s: the wall time of the last deploy that may have run it.
+    changed_s: the wall time of the last deploy that may have run it. `spec_s` is that of the first with its spec.
     runs: those that users have started with its own command.
     images: the wall time and the image of each kept revision, newest first.
     """
@@ -50,6 +50,7 @@ class JobFacts:
     tasks: Sequence[Task] = ()
     runs: Sequence[Run] = ()
     images: Sequence[tuple[float, str]] = ()
+    spec_s: float = 0.0
 
     @property
     def task_s(self) -> float:
@@ -117,7 +118,9 @@ def undoes(backup: RestoredBackup, filled: Collection[str], job: JobFacts, marks
     if not _concerns(backup, filled, job):
         return False
     image = dict(backup.images).get(job.name)
-    if image is None or not _is_same_build(image, job.image) or backup.set_s < job.last_run_s:
+    # A later run of the same job has only repeated the work that the replaced data has.
+    worked_s = job.spec_s if backup.is_undo else job.last_run_s
+    if image is None or not _is_same_build(image, job.image) or backup.set_s < worked_s:
         return True
     # The backup is newer than the last run, but an earlier restore may have come between them.
     return next((mark.is_undone for mark in marks if mark.restored_s <= backup.set_s), False)
