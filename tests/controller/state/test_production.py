@@ -3,7 +3,7 @@
 import json
 from dataclasses import replace
 
-from skep.controller.state.sandboxes import production_of
+from skep.controller.state.sandboxes import production_of, production_specs
 from skep.controller.state.specs import Author, SpecCatalog
 from skep.model.sandboxes import Sandbox
 from skep.model.spec import Kind
@@ -26,5 +26,5 @@ async def test_a_volume_that_a_sandbox_shares_stays_in_production() -> None:
             replace(shop().key, name=name), stack_text(name, volumes, sandbox), Author("ann", 0), uid=name
         )
     production = await production_of(catalog)
-    assert [document.key.name for document in production.documents] == ["shop"]
+    assert [document.key.name for document in await production_specs(catalog)] == ["shop"]
     assert production.left_out == {(Kind.STACK, "beta"), (Kind.WORKLOAD, "beta_db"), ("volume", "own")}

@@ -16,7 +16,7 @@ from skep.controller.builds.archives import BuildArchives, failure_of
 from skep.controller.builds.builds import Builds
 from skep.controller.loop.alarm import Alarm
 from skep.controller.state.released_builds import released_builds
-from skep.controller.state.sandboxes import production_of
+from skep.controller.state.sandboxes import production_specs
 from skep.controller.state.site_pause import SitePause
 from skep.controller.state.stack_builds import builds_of, kept_builds
 from skep.controller.state.stack_history import is_deploy_open, policy_of
@@ -120,8 +120,8 @@ class BuildBackups:
 
     async def _stacks(self) -> dict[str, _Stack]:
         stacks = {}
-        production = await production_of(self._parts.catalog)
-        for cluster, documents in (await self._builds.users(production.documents)).items():
+        production = await production_specs(self._parts.catalog)
+        for cluster, documents in (await self._builds.users(production)).items():
             for document in documents:
                 if policy := policy_of(document):
                     named = await kept_builds(self._parts.catalog, document)

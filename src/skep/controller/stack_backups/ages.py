@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.loop.observations import Observations
-from skep.controller.state.sandboxes import production_of
+from skep.controller.state.sandboxes import production_specs
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import policy_of
 from skep.controller.state.stack_transfers import StackTransferRecords
@@ -57,7 +57,7 @@ class BackupAgeReader:
         """These workloads of production by their cluster. Empty if there is no stack."""
         if not await self.catalog.list(Kind.STACK):
             return {}
-        documents = [document for document in (await production_of(self.catalog)).documents if not document.fault]
+        documents = [document for document in await production_specs(self.catalog) if not document.fault]
         clusters = {place.key: place.cluster for place in self.topology.places(documents)}
         found = defaultdict(list)
         for spec in (spec_of(document.spec) for document in documents if not document.removed):

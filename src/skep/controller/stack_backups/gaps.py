@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller.clusters.topology import Topology
 from skep.controller.state.released_builds import released_builds
-from skep.controller.state.sandboxes import production_of
+from skep.controller.state.sandboxes import production_specs
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.builds.build_views import KnownBuild
@@ -81,7 +81,7 @@ class GapFinder:
 
     async def _declared(self, cluster: str) -> ClusterContents:
         """The cluster's stacks and workloads outside sandboxes, as the store declares them."""
-        documents = [document for document in (await production_of(self.catalog)).documents if not document.fault]
+        documents = [document for document in await production_specs(self.catalog) if not document.fault]
         keys_here = {place.key for place in self.topology.places(documents) if place.cluster == cluster}
         stacks = []
         workloads: list[WorkloadSpec] = []

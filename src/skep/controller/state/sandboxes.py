@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import since_deletion, stack_of
+from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.model.sandboxes import Sandbox, SandboxKind, SandboxView
 from skep.model.spec import Key, Kind
 from skep.planner.sandboxes.guards import named_volumes
@@ -58,11 +59,9 @@ async def has_test_data(catalog: SpecCatalog, stack: str) -> bool:
 class Production:
     """The site without its sandboxes. Backups, drills, problems, alerts and metrics go by this listing alone.
 
-    documents: the stored specs of all kinds, sorted by key.
     left_out: the sandboxes, with their workloads and volumes.
     """
 
-    documents: tuple[SpecDocument, ...] = ()
     left_out: frozenset[Subject] = frozenset()
 
     def has(self, kind: str, name: str) -> bool:
@@ -71,20 +70,26 @@ class Production:
 
 
 async def production_of(catalog: SpecCatalog) -> Production:
-    """List the site without its sandboxes."""
-    documents = await catalog.list()
+    """Find what the site's sandboxes own. This lists only stacks, so its cost does not grow with the workloads."""
     stacks = [document for document in await catalog.list(Kind.STACK) if not document.fault]
     sandboxes = [document for document in stacks if sandbox_of(document)]
     if not sandboxes:
-        return Production(documents)
+        return Production()
     names = {sandbox.key.name for sandbox in sandboxes}
     left_out = {subject for sandbox in sandboxes for subject in _subjects(sandbox)}
     # These include the services that a sandbox's file no longer has.
-    left_out.update((own.key.kind, own.key.name) for own in documents if own.owner and own.owner.stack in names)
+    for name in names:
+        owned = await OwnedWorkloads(catalog).of(name)
+        left_out.update((Kind.WORKLOAD, workload.key.name) for workload in owned.values())
     # An earlier skep may have let a sandbox mount a volume of production, whose problems must still be reported.
     left_out.difference_update(*(_subjects(stack) for stack in stacks if stack.key.name not in names))
-    kept = tuple(document for document in documents if (document.key.kind, document.key.name) not in left_out)
-    return Production(kept, frozenset(left_out))
+    return Production(frozenset(left_out))
+
+
+async def production_specs(catalog: SpecCatalog) -> list[SpecDocument]:
+    """The stored specs of all kinds outside sandboxes, sorted by key."""
+    production = await production_of(catalog)
+    return [document for document in await catalog.list() if production.has(document.key.kind, document.key.name)]
 
 
 def _subjects(document: SpecDocument) -> Iterator[Subject]:
