@@ -193,7 +193,11 @@ def test_a_route_has_the_volumes_that_must_stay_together(asked, survey, expected
         (RESTORE, swarm(B, ONLY_ON_A), "no node fits volume data: no active node satisfies node.hostname==a"),
         (RESTORE, swarm(B, node("c")), "no service mounts volume data yet"),
         (RESTORE_ON_B, swarm(B, SPREAD), "several nodes each have their own volume data"),
-        (replace(RESTORE, as_name="log"), PAIR, "db mounts volume log. Choose another name for --as"),
+        (
+            replace(RESTORE, as_name="log"),
+            PAIR,
+            "the restore would replace the live data of db, in volume log. Choose another name for --as",
+        ),
     ],
 )
 def test_a_route_needs_one_source_and_a_fitting_target(asked, survey, start) -> None:
@@ -245,7 +249,11 @@ HOLDER, BARE, SILENT = EngineVolumes("a", "a", ["data"]), EngineVolumes("b", "b"
         (RESTORE, [BARE, HOLDER], replace(DATA, target_id="a", target="a")),
         (RESTORE_ON_B, [BARE, HOLDER, SILENT], TransferItem("data", "b", "b", target_id="b", target="b", is_new=True)),
         (MOVE, [HOLDER], "refused: only a Swarm's volumes can move. On plain Engines, back up and restore"),
-        (AS_COPY, [HOLDER], "refused: db mounts volume copy. Choose another name for --as"),
+        (
+            AS_COPY,
+            [HOLDER],
+            "refused: the restore would replace the live data of db, in volume copy. Choose another name for --as",
+        ),
         (BACKUP, [BARE], "not found: engine b has no volume data"),
         (replace(RESTORE, node="far"), [BARE], "not found: there is no engine far"),
         (BACKUP, [HOLDER, SILENT], "refused: cannot look for volume data on engine c: down"),

@@ -91,6 +91,13 @@ def test_the_volumes_of_one_node_must_fit_together() -> None:
         plans.with_space(transfer("restore", data, replace(log, target_id="A", target="a")), spaces, {})
 
 
+def test_a_volume_that_shrinks_makes_no_room_for_another() -> None:
+    small, large = (Space(exists=True, is_empty=False, size_bytes=size * GB, free_bytes=GB) for size in (1, 99))
+    items = (replace(item, target_id="A", target="a") for item in (DATA, LOG))
+    with pytest.raises(RefusedError, match=r"a has .* free"):
+        plans.with_space(transfer("restore", *items), {"data": small, "log": large}, {})
+
+
 @pytest.mark.parametrize(("is_new", "order"), [(True, "mark restore load pin"), (False, "mark load restore pin")])
 def test_no_data_is_overwritten_before_a_dump_has_loaded(is_new: bool, order: str) -> None:
     stored = transfer("restore", replace(DATA, is_dump=True, is_new=True), replace(LOG, is_new=is_new))

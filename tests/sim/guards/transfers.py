@@ -192,8 +192,8 @@ def room(site: Site, road: Road) -> None:
         site.db["healthcheck"] = {"test": "true", "interval": "1s"}
         assert site.deploy().has_succeeded
     elif road in roads.RESTORES and site.copies(site.data):
-        for volume in (site.data, f"{site.name}_uploads"):
-            site.admin.in_world(site.restic.put, site.home(volume), volume, Content(("small",), 1))
+        for volume, size in ((site.data, 1), (f"{site.name}_uploads", 2**40)):  # only the first one grows
+            site.admin.in_world(site.restic.put, site.home(volume), volume, Content(("other",), size))
     for host in site.admin.engines:
         site.restic.free_bytes[host.name] = 1024
     outcome = road.take(site, *agreed(road))

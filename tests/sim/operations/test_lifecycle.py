@@ -285,6 +285,23 @@ def test_a_stack_stops_and_starts_in_order_and_reruns_no_job(crash_after_s: floa
     simulated(body)()
 
 
+@pytest.mark.parametrize("stopped", [(), ("db", "web")], ids=["stack", "services"])
+def test_the_order_holds_across_a_completed_job(stopped: tuple[str, ...]) -> None:
+    async def body(project: Project) -> None:
+        with_dependencies(project)
+        del project.web["depends_on"]["db"]
+        await project.deploy()
+        runs = watched(project)
+        await do(project, "stop", SHOP, *stopped)
+        await ask(project, "start", SHOP, "db", "web")
+        await project.sim.clock.sleep(0.3)
+        assert "waits for the services" in (await line_of(project, Goal("workload/shop_web", 1))).text
+        await project.sim.clock.sleep(120)
+        assert runs.turns == ["shop_web down", "shop_db down", "shop_db up", "shop_web up"]
+
+    simulated(body)()
+
+
 @simulated
 async def test_a_started_global_service_is_not_ready_before_it_has_tasks(project: Project) -> None:
     project.db["deploy"], project.web["depends_on"] = {"mode": "global"}, ["db"]

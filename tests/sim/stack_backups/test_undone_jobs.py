@@ -145,6 +145,22 @@ async def undo(app: Application, restored: StackTransfer) -> None:
 # --- The job of a release that was rolled back
 
 
+@with_application
+async def test_no_advice_runs_a_job_that_has_failed(app: Application) -> None:
+    backup = await opened(app)
+    app.file["services"]["migrate"]["image"] = "web:2"
+    await app.send()
+    await end_job(app, 1)
+    await app.sim.clock.sleep(120)
+    plan = await app.plan(RESTORE, set_id=backup.set_id)
+    await app.start(RESTORE, set_id=backup.set_id, force=True)
+    assert (await app.result()).state == "succeeded"
+    await app.sim.clock.sleep(60)
+    for told in (str(plan.notes), await stated(app, "JobsUndone")):
+        assert "correct the job, and deploy" in told
+        assert "skep job run" not in told
+
+
 @pytest.mark.guard
 @with_application
 async def test_no_advice_runs_the_job_of_a_rolled_back_release(app: Application) -> None:

@@ -56,7 +56,6 @@ from skep.planner.volume_backups.freezes import stop_refusal
 from skep.planner.volume_backups.members import CoveredStack, Member
 from skep.planner.volume_backups.plans import repository_for, waived
 from skep.planner.volume_backups.routes import why_closed
-from skep.planner.volumes.mounting_services import mounting_services
 from skep.planner.volumes.sites import site_of
 from skep.store.documents import SpecDocument
 
@@ -229,8 +228,6 @@ class StackTransferPlanner:
             notes += selection.untouched_notes(observed.stack, request.selected)
             stack, backup = selection.narrowed(observed.stack, backup, request.selected)
             observed = replace(observed, stack=stack)
-        if request.source_stack:
-            await self._require_unshared(observed, backup)
         if request.kind is DRILL:
             return await self._plan_drill(request, stored, observed, backup)
         stored, plan = await self._plan_restore(stored, observed, backup, warnings, is_dry_run=is_dry_run)
@@ -290,14 +287,6 @@ class StackTransferPlanner:
         if is_test_data and not sandbox_of(await self.document(stack)):
             advice = f"To fill the sandbox instead, run `{suggest.restore_stack(backup.stack, source_stack=stack)}`"
             raise RefusedError(swapped_names_refusal(backup.stack, f"stack {stack}", advice))
-
-    async def _require_unshared(self, observed: StackObservation, backup: BackupSet) -> None:
-        """Raise RefusedError if another stack's set would be restored into a volume that others mount."""
-        specs = await self.cluster_volumes.specs(observed.stack.cluster)
-        volumes = [part.volume for part in backup.parts]
-        users = mounting_services(specs, observed.data.services)
-        if refusals := [*other_stacks.sharing_refusals(observed.stack.name, volumes, users)]:
-            raise RefusedError("\n".join(refusals))
 
     async def _plan_backup(
         self, stored: StoredStackTransfer, observed: StackObservation, *, is_dry_run: bool

@@ -26,7 +26,6 @@ from skep.controller.stacks.trials import Trials
 from skep.controller.stacks.views import deploy_view, with_services
 from skep.controller.state.events import EventLog
 from skep.controller.state.records import RecordRepository
-from skep.controller.state.released_builds import live_history, rolled_back_jobs
 from skep.controller.state.revisions import attribution, is_automatic, paused_by, stopped_by
 from skep.controller.state.specs import Author, SpecCatalog
 from skep.controller.state.stack_history import adopts, current_deploy, differs, good_releases, policy_of, stack_of
@@ -44,7 +43,6 @@ from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.unsaved import Fill
 from skep.model.views.views import KeyView
-from skep.planner.stack_backups.undone_jobs import undone_note
 from skep.planner.stacks.before_release import saved_note, settles_data, with_sealed_sets
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
@@ -408,7 +406,7 @@ class StackReconciler:
         reruns = () if deploy.succeeded or deploy.failed else deploy.reruns
         undone = await self._workloads.undone_jobs.of(stack)
         jobs = [job for job in undone if job.removeprefix(f"{stack}_") not in reruns]
-        return undone_note(jobs, rolled_back_jobs(stack, live_history(document))) if jobs else ""
+        return await self._workloads.undone_jobs.note(stack, jobs) if jobs else ""
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         """Collect the planner's inputs from the stack's workloads. Calls no engine."""

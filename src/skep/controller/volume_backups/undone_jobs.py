@@ -53,20 +53,25 @@ class UndoneJobs:
         existing = {job.name for job in await self._jobs(stack, images)} if images else set()
         return {job: image for job, image in images.items() if job in existing}
 
+    async def note(self, stack: str, undone: Sequence[str]) -> str:
+        """Name these undone jobs of the stack, each with its advice."""
+        document = await self.catalog.get(Key(Kind.STACK, stack))
+        rolled_back = rolled_back_jobs(stack, live_history(document) if document else ())
+        unfinished = [job.name for job in await self._jobs(stack, undone) if not job.has_completed]
+        return rules.undone_note(undone, rolled_back, unfinished)
+
     async def notes(self, stack: str, backup: RestoredBackup, times_s: Mapping[str, float]) -> list[str]:
         """The notes for the plan of a restore. `times_s` has the time of the data that each of its volumes gets."""
         marks = (await self._reviewed(self.records.document(stack))).job_marks
         jobs = await self._jobs(stack, {mark.job for mark in marks})
         undone = [job for job in jobs if rules.undoes(backup, times_s, job, _marks_of(job, marks))]
-        document = await self.catalog.get(Key(Kind.STACK, stack))
-        rolled_back = rolled_back_jobs(stack, live_history(document) if document else ())
-        notes = [rules.undone_note([job.name], rolled_back) for job in undone]
+        notes = [await self.note(stack, [job.name]) for job in undone]
         return [*notes, *filter(None, (rules.older_files_note(job, times_s) for job in jobs if job not in undone))]
 
     async def notes_on(self, restore: StoredTransfer) -> list[str]:
         """The `notes` for the plan of a transfer, for each stack but its own."""
         times_s = self._data_times(restore)
-        backups = await self._backups_of(restore)
+        backups = await self._backups_of(restore, times_s)
         return [note for stack, backup in backups.items() for note in await self.notes(stack, backup, times_s)]
 
     async def expect(self, transfer: StoredTransfer) -> None:
@@ -74,10 +79,10 @@ class UndoneJobs:
 
         The restore of a stack has done so for that stack already, from its set.
         """
-        for stack, backup in (await self._backups_of(transfer)).items():
+        for stack, backup in (await self._backups_of(transfer, self._data_times(transfer))).items():
             await self.records.change(stack, partial(rules.with_expected, backup=backup))
 
-    async def _backups_of(self, restore: StoredTransfer) -> dict[str, RestoredBackup]:
+    async def _backups_of(self, restore: StoredTransfer, times_s: Mapping[str, float]) -> dict[str, RestoredBackup]:
         """The data that a restore brings to each stack with jobs, apart from the stack whose set it reads."""
         transfer = restore.transfer
         if transfer.kind is not TransferKind.RESTORE or not restore.on_swarm:
@@ -86,7 +91,6 @@ class UndoneJobs:
         for spec in await self.pins.declared(transfer.cluster):
             if spec.stack and spec.stack.stack != transfer.stack:
                 written[spec.stack.stack].update(kept_volumes(spec, written=True))
-        times_s = self._data_times(restore)
         saved = {item.saved for earlier in self.pins.transfers.restores(transfer.cluster) for item in earlier.items}
         is_undo = all(item.snapshot and item.snapshot in saved for item in restore.items)
         backups = {}

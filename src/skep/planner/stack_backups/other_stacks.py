@@ -4,7 +4,7 @@ The set is translated into the names of the stack that gets it. From there on, t
 stack. Only its restic jobs still use the source's names, to find the data in the snapshots.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from skep.model.errors import RefusedError
@@ -13,7 +13,6 @@ from skep.model.restic.restic import Listing
 from skep.planner.explain.object_problems import listing
 from skep.planner.volume_backups.members import CoveredStack
 from skep.planner.volume_backups.reports import ID_SHOWN
-from skep.planner.volumes.mounting_services import MountingService
 
 
 def offered_to(found: Listing, stack: str) -> Listing:
@@ -87,16 +86,6 @@ def _targets(backup: BackupSet, stack: CoveredStack) -> dict[str, str]:
             if volume := next((volume for volume in free if matches(part, volume)), ""):
                 targets[part.volume] = volume
     return targets
-
-
-def sharing_refusals(stack: str, volumes: Collection[str], users: Sequence[MountingService]) -> Iterator[str]:
-    """Refuse each volume that a service outside the stack mounts: the restore would replace that one's live data."""
-    for volume in volumes:
-        if others := {user.name for user in users if volume in user.volumes and user.stack != stack}:
-            yield (
-                f"the restore would replace the live data of {listing(sorted(others))}, in volume {volume}. Give "
-                f"stack {stack} a volume of its own, without `name` or `external`, and deploy it"
-            )
 
 
 def source_notes(backup: BackupSet) -> Iterator[str]:

@@ -235,15 +235,20 @@ def undone_images(marks: Sequence[JobMark]) -> dict[str, str]:
     return {job: newest[job].image for job in sorted(newest) if newest[job].is_undone}
 
 
-def undone_note(jobs: Iterable[str], rolled_back: Collection[str]) -> str:
+def undone_note(jobs: Iterable[str], rolled_back: Collection[str], unfinished: Collection[str] = ()) -> str:
     """Name the undone jobs, each with its advice. Empty if there are none.
 
-    A job among `rolled_back` may be the very reason for the restore, so its advice has no command.
+    A job that is `rolled_back` or `unfinished` may be the very reason for the restore, so its advice has no command.
     """
 
     def advice(job: str) -> str:
         if job in rolled_back:
-            return f"Do not run it: it {ROLLED_BACK_JOB}. Correct it before you deploy the next release"
+            return (
+                f"Do not run it: it {ROLLED_BACK_JOB}. If the backup is older than the running release too, deploy "
+                "that release again, which runs its own job"
+            )
+        if job in unfinished:
+            return "Its newest release has not completed. If that has failed, correct the job, and deploy"
         return f"If the running release needs it, run `skep job run {job} --wait`"
 
     return "; ".join(f"the restored data lacks the last run of {job}. {advice(job)}" for job in jobs)

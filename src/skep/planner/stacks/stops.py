@@ -28,13 +28,23 @@ def next_stops(services: Sequence[ServiceFacts], whole: Stop | None) -> Iterator
             yield name, whole if deployed[name].stop else replace(whole, phase="queued")
         if missed:
             return
-    needed = {needs.service for service in deployed.values() if _is_stopping(service) for needs in service.depends_on}
+    stopping = filter(_is_stopping, deployed.values())
+    needed = {needs.service for service in stopping for needs in _dependencies(service, deployed)}
     for name, service in deployed.items():
-        are_met = (_is_met(needs, deployed[needs.service]) for needs in service.depends_on if needs.service in deployed)
+        are_met = (_is_met(needs, deployed[needs.service]) for needs in _dependencies(service, deployed))
         if service.stop and service.stop.phase == "queued" and name not in needed:
             yield name, replace(service.stop, phase="stopped")
         elif service.stop and service.stop.phase == "ending" and all(are_met):
             yield name, None
+
+
+def _dependencies(service: ServiceFacts, deployed: Mapping[str, ServiceFacts]) -> Iterator[Dependency]:
+    """The service's dependencies, and those of each job that it awaits. A job that has completed delays nothing."""
+    for needs in service.depends_on:
+        if needs.service in deployed:
+            yield needs
+            if needs.condition == "completed":
+                yield from _dependencies(deployed[needs.service], deployed)
 
 
 def _is_stopping(service: ServiceFacts) -> bool:

@@ -286,16 +286,21 @@ def with_space(
         if failure := next(failures, None):
             notes.append(f"skep has not checked the space on {name}: {failure.message}")
             continue
-        measured = [outcome for outcome in outcomes if isinstance(outcome, Space)]
-        available = min(space.free_bytes for space in measured)
-        needed = total_size(here) - sum(space.size_bytes for space in measured)  # the data that is replaced makes room
+        measured = {item.volume: space for item in here if isinstance(space := targets.get(item.volume), Space)}
+        available = min(space.free_bytes for space in measured.values())
+        needed = sum(_growth_bytes(item, measured.get(item.volume)) for item in here)
         if needed > available:
             shortages.append(f"{name} has {size_text(available)} free, and the data needs {size_text(needed)}")
         elif not stored.transfer.stack:  # a stack also needs room for its dumps
             notes.append(f"the data takes {size_text(total_size(here))}, and {name} has {size_text(available)} free")
-        free[id] = max(0, available - max(0, needed))
+        free[id] = max(0, available - needed)
     notes += waived(shortages, stored.transfer, ignore_space=ignore_space)
     return stored, free, notes
+
+
+def _growth_bytes(item: TransferItem, replaced: Space | None) -> int:
+    """The room that a volume needs beyond its present data. One that shrinks frees none, as it may be written last."""
+    return max(0, (item.size_bytes or 0) - (replaced.size_bytes if replaced else 0))
 
 
 def _measured(

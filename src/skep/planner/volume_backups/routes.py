@@ -4,7 +4,7 @@ A volume's *home* is the node that its pin names, and so the node of its service
 in a restore or move. Volumes that share a service must be on one node, so they form a *group*, which has one target.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.model import suggest
@@ -35,10 +35,10 @@ from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.volume_backups.database_files import with_images, writing_image
 from skep.planner.volume_backups.policy_checks import why_unsuited
-from skep.planner.volume_backups.records import mounted
 from skep.planner.volume_backups.targets import after_move
 from skep.planner.volumes import changes
 from skep.planner.volumes.changes import VolumeSurvey, volumes_sharing_node
+from skep.planner.volumes.mounting_services import MountingService, mounting_services
 from skep.planner.volumes.pins import UnplacedVolume, VolumePresence, first_node, linked, unmet_constraints
 from skep.planner.volumes.sites import SwarmData, site_of
 
@@ -80,11 +80,17 @@ def _require_known(request: VolumesRequest, survey: VolumeSurvey) -> None:
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
 
 
-def _why_taken(request: VolumesRequest, users: Sequence[str]) -> str:
-    """Why a restore under another name cannot have that name, which these `users` mount, or ""."""
-    if not (request.original and users):
+def _why_taken(request: VolumesRequest, volume: str, users: Iterable[MountingService]) -> str:
+    """Why a volume cannot get the data of another volume or stack, or "". Only the request's stack may mount it."""
+    if not (request.original or request.source_stack):
         return ""
-    return f"{listing(list(users))} mounts volume {request.items[0].volume}. Choose another name for --as"
+    mounting = (user for user in users if volume in user.volumes)
+    if not (others := {user.name for user in mounting if not request.stack or user.stack != request.stack}):
+        return ""
+    advice = "Choose another name for --as"
+    if request.stack:
+        advice = f"Give stack {request.stack} a volume of its own, without `name` or `external`, and deploy it"
+    return f"the restore would replace the live data of {listing(sorted(others))}, in volume {volume}. {advice}"
 
 
 # --- Homes
@@ -270,11 +276,11 @@ def _target_refusals(
         yield from (why for volume in members for why in _source_refusals(survey, volume))
         yield from _move_refusals(survey, members, node)
     else:
+        users = mounting_services(survey.specs, survey.data.services)
         for volume in members:
             if why := _why_unpinnable(survey.specs, volume):
                 yield f"skep cannot restore into volume {volume}: {why}"
-            yield from filter(None, [_why_no_single_copy(survey, volume)])
-        yield from filter(None, [_why_taken(request, survey.site(members[0]).services)])
+            yield from filter(None, [_why_no_single_copy(survey, volume), _why_taken(request, volume, users)])
     if request.stack:
         yield from _left_behind(request.stack, survey, [name for name in group if name not in members], node)
     if why := why_closed(node):
@@ -389,7 +395,7 @@ def on_engines(
     volume = item.volume
     if request.kind is TransferKind.MOVE:
         raise RefusedError("only a Swarm's volumes can move. On plain Engines, back up and restore")
-    if why := _why_taken(request, [spec.name for spec in specs if volume in mounted(spec)]):
+    if why := _why_taken(request, volume, mounting_services(specs)):
         raise RefusedError(why)
     engine = _engine_for(request.original or volume, request.node, engines)
     labels = tuple(sorted(_declared_labels(specs, volume).items()))
