@@ -1,7 +1,7 @@
 """Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and unsaved data."""
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.database_logins import DatabaseLogins
@@ -19,15 +19,14 @@ from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import Node, Service, Volume
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.stacks.risks import FolderVolumes, Risk, Road
 from skep.model.views.views import ApplyOptions
-from skep.model.volumes.volumes import Pin, VolumeSwap, VolumeUse, is_local, kept_volumes
+from skep.model.volumes.volumes import VolumeSwap, VolumeUse, kept_volumes
 from skep.planner.stacks.brokers import rename_risks
 from skep.planner.unsaved.settlements import Verdict
-from skep.planner.volumes.paths import path_changes
 from skep.planner.volumes.sharing import second_writer_risks
-from skep.planner.volumes.swaps import SwapFacts, find_swaps, left_uses, unused_namesakes, volume_uses
-from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
+from skep.planner.volumes.swaps import left_uses, namesake_risk, namesakes, swap_of, volume_uses
+from skep.planner.volumes.unmounts import Unmount, lost_mounts
 from skep.specs.canonical import to_json
 
 
@@ -53,14 +52,12 @@ class DataRisks:
             return [*second_writer_risks(spec, None)]
         before = next((old for old in await self.pins.declared(cluster) if old.name == spec.name), None)
         logins = await self.logins.refused([spec], [before] if before else [], {})
-        paths = path_changes([before], [spec]) if before else []
         return [
             *(change.risk for change in logins),
             *await self.versions.risks(DatabaseChange(cluster, [spec])),
             *second_writer_risks(spec, before),
-            *(change.risk for change in paths),
             *(rename_risks(before, spec, before.hostname) if before else ()),
-            *(await self.unmounts(cluster, before, spec, {change.volume for change in paths}) if before else ()),
+            *await self.confirmed(cluster, [*lost_mounts(before, spec)] if before else []),
         ]
 
     async def of_containers(
@@ -91,38 +88,36 @@ class DataRisks:
 
     # --- Empty volumes
 
-    async def swaps(
-        self, cluster: str, folder: FolderVolumes, earlier: Iterable[VolumeUse] = (), saved: Collection[str] = ()
-    ) -> dict[RiskKind, VolumeSwap]:
-        """The swaps that a deploy of the whole folder would make.
-
-        earlier: uses that no stored stack has, such as those of services to adopt.
-        saved: volumes that have backups, even if they have no policy now.
-        """
-        if not folder.uses:
-            return {}
-        specs = await self.pins.declared(cluster)
-        pins = await self.pins.stored(cluster)
-        mounted = {mount.source for spec in specs for mount in spec.mounts}
-        added = [use for use in folder.uses if use.volume not in mounted and use.volume not in pins]
-        if not added:
-            return {}
+    async def swap(self, cluster: str, folder: FolderVolumes, earlier: Iterable[VolumeUse] = ()) -> VolumeSwap:
+        """The swap that a deploy of the whole folder would make. `earlier` are uses that no stored stack has."""
+        if not (added := await self._added(cluster, folder)):
+            return VolumeSwap()
+        # The absence of a stack that has never come from the folder means little.
+        stacks = await self.catalog.list(Kind.STACK)
+        foreign = {stack.key.name for stack in stacks if stack.delivery is None} - {*folder.stacks}
         before = [*await self.stored_uses(cluster), *earlier]
         added = [use for use in added if all(use.volume != old.volume for old in before)]
-        left = left_uses(before, folder, added)
-        unused = pins.keys() - mounted - {*folder.mounted} - {use.volume for use in left}
-        if not (added and (left or unused_namesakes(added, unused))):
-            return {}
-        exists = await self._existence(cluster, {use.volume for use in (*added, *left)}, pins)
-        stacks = await self.catalog.list(Kind.STACK)
-        facts = SwapFacts(
-            dropped=[use for use in left if exists[use.volume] is not False or use.volume in saved],
-            added=[use for use in added if not exists[use.volume]],
-            unused=unused,
-            backed_up={*await self.pins.policies(cluster, specs), *saved},
-            foreign={stack.key.name for stack in stacks if stack.delivery is None} - {*folder.stacks},
-        )
-        return find_swaps(facts)
+        swap = swap_of(added, [use for use in left_uses(before, folder) if use.stack not in foreign])
+        exists = await self._existence(cluster, {use.volume for use in (*swap.added, *swap.dropped)})
+        added = [use for use in swap.added if not exists[use.volume]]
+        return swap_of(added, [use for use in swap.dropped if exists[use.volume] is not False])
+
+    async def unused_namesakes(self, cluster: str, folder: FolderVolumes, stack: str) -> list[Risk]:
+        """The risks of a stack's new volumes that have the key of a volume which nothing mounts."""
+        if not (added := [use for use in await self._added(cluster, folder) if use.stack == stack]):
+            return []
+        mounted = {mount.source for spec in await self.pins.declared(cluster) for mount in spec.mounts}
+        unused = namesakes(added, (await self.pins.stored(cluster)).keys() - mounted - {*folder.mounted})
+        exists = await self._existence(cluster, {use.volume for use in unused})
+        return [namesake_risk(new, old) for new, old in unused.items() if not exists[new.volume]]
+
+    async def _added(self, cluster: str, folder: FolderVolumes) -> list[VolumeUse]:
+        """The folder's uses of volumes that skep does not know yet."""
+        if not folder.uses:
+            return []
+        mounted = {mount.source for spec in await self.pins.declared(cluster) for mount in spec.mounts}
+        known = mounted | (await self.pins.stored(cluster)).keys()
+        return [use for use in folder.uses if use.volume not in known]
 
     async def stored_uses(self, cluster: str) -> list[VolumeUse]:
         """The places where the cluster's stacks keep data, according to their newest files."""
@@ -130,13 +125,14 @@ class DataRisks:
         local = (stack for stack in stacks if stack_of(stack.spec).cluster in ("", cluster) and not sandbox_of(stack))
         return volume_uses(spec for stack in local for spec in wanted_workloads(stack.spec, cluster).values())
 
-    async def _existence(
-        self, cluster: str, volumes: Collection[str], pins: Mapping[str, Pin]
-    ) -> dict[str, bool | None]:
+    async def _existence(self, cluster: str, volumes: Collection[str]) -> dict[str, bool | None]:
         """Whether each volume exists, or None if a node that may have it has not answered.
 
         A pin is no proof, because it is made before the first container.
         """
+        if not volumes:
+            return {}
+        pins = await self.pins.stored(cluster)
         nodes = await self._nodes(cluster)
         answers = await asyncio.gather(*(self.pins.look_for(cluster, volume, nodes) for volume in volumes))
         found: dict[str, bool | None] = {}
@@ -163,11 +159,7 @@ class DataRisks:
 
     # --- Lost mounts
 
-    async def unmounts(
-        self, cluster: str, old: WorkloadSpec, new: WorkloadSpec, told: Collection[str] = ()
-    ) -> list[Risk]:
-        """The risks of the mounts that a workload loses, except for the `told` sources and volumes that no node has."""
-        lost = [mount for mount in lost_mounts(old, new) if mount.source not in told]
-        local = {mount.source for mount in lost if is_local(mount)}
-        exists = await self._existence(cluster, local, await self.pins.stored(cluster)) if local else {}
-        return [unmount_risk(new, mount) for mount in lost if exists.get(mount.source) is not False]
+    async def confirmed(self, cluster: str, unmounts: Sequence[Unmount]) -> list[Risk]:
+        """The risks of those unmounts that leave data behind. A volume counts if a node may have it."""
+        exists = await self._existence(cluster, {name for one in unmounts for name in (one.volume, one.copy) if name})
+        return [one.risk for one in unmounts if exists.get(one.volume) is not False and not exists.get(one.copy)]

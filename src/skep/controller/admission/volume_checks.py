@@ -285,7 +285,7 @@ class VolumeChecks:
         return as_warnings(warnings)
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
-        """Name the data that no pin protects, and the volumes that the request adds or drops."""
+        """Name the data that no pin protects, and the volumes that the request adds."""
         pinned = {volume for spec in request.workloads for volume in pinned_by(spec)}
         pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
         notes: list[str] = []
@@ -295,9 +295,6 @@ class VolumeChecks:
             said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
             notes += [text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said]
             added |= {volume: spec for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)}
-            dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, request.workloads))
-            for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
-                notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
         notes += await self._place_notes(cluster, added)
         return tuple(dict.fromkeys(notes))
 

@@ -1,6 +1,5 @@
 """Builds the parts that deploy an installation's stacks from git."""
 
-from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -33,7 +32,6 @@ class SourceFeature(Feature):
         objects: Objects,
         servers: InstalledServers,
         observer: StackObserver,
-        with_backups: Callable[[str], Collection[str]],
     ) -> None:
         own = core.options.installed
         options = core.options.source
@@ -46,7 +44,7 @@ class SourceFeature(Feature):
         changes = StackChanges(
             objects.commands, objects.dry_runs, objects.stacks, core.unsaved_guard, core.repositories, options.prune
         )
-        volumes = SourceVolumes(own.name, objects.stacks.risks.data, with_backups)
+        volumes = SourceVolumes(own.name, objects.stacks.risks.data)
         parts = SourceParts(options, git, records, observer, changes, servers.expected, core.pause, core.clock, volumes)
         self._driver = SourceDriver(parts, core.supervisor)
         self.source = Source(parts, self._driver)

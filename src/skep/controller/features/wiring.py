@@ -103,7 +103,7 @@ def build_features(world: Dependencies, options: Options) -> Features:
     source = None
     if installation and options.source:
         observer = StackObserver(deliveries, core.status, urls.urls)
-        source = SourceFeature(core, objects, installation.servers, observer, backups.last_good)
+        source = SourceFeature(core, objects, installation.servers, observer)
     features = Features(
         core,
         backups,

@@ -13,7 +13,6 @@ The block ends when `store` gets `name: shop_data`, for example. `planner/volume
 `planner/source/swaps.py` blocks their stacks.
 """
 
-from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
 
 from skep.controller.admission.data_risks import DataRisks
@@ -23,17 +22,16 @@ from skep.model.source.source import SourceRecord
 from skep.model.stacks.risks import FolderVolumes
 from skep.model.volumes.volumes import VolumeSwap
 from skep.planner.source.progress import StackStates
-from skep.planner.source.swaps import blocking_swap, followed_stacks
+from skep.planner.source.swaps import followed_stacks
 from skep.planner.volumes.swaps import folder_volumes, left_uses
 
 
 @dataclass(frozen=True, slots=True)
 class SourceVolumes:
-    """Compares a commit's volumes with those of the `cluster`. `with_backups` names its volumes that have backups."""
+    """Compares a commit's volumes with those of the `cluster`."""
 
     cluster: str
     risks: DataRisks
-    with_backups: Callable[[str], Collection[str]]
 
     def folder(self, record: SourceRecord, commit: Commit, states: StackStates) -> FolderVolumes:
         """The volumes that the commit wants. It says nothing about the stacks that the source does not follow."""
@@ -47,8 +45,8 @@ class SourceVolumes:
         # The stack of a remembered volume may be an orphan by now. It must not count as a user that keeps the volume.
         orphans = {use.stack for use in remembered}.difference(commit.unreadable)
         folder = replace(folder, unread=tuple(name for name in folder.unread if name not in orphans))
-        swap = blocking_swap(await self.risks.swaps(self.cluster, folder, remembered, self.with_backups(self.cluster)))
+        swap = await self.risks.swap(self.cluster, folder, remembered)
         if swap.added or not commit.unreadable:
             return swap
         # An unreadable stack may hide the other half of a swap. Remember the dropped volumes until it is corrected.
-        return VolumeSwap(tuple(left_uses([*remembered, *await self.risks.stored_uses(self.cluster)], folder, ())))
+        return VolumeSwap(tuple(left_uses([*remembered, *await self.risks.stored_uses(self.cluster)], folder)))

@@ -1,7 +1,7 @@
 """Finds the risks of a stack's deploy. Every road comes here, and `planner/stacks/risks.py` has their rules."""
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -17,9 +17,8 @@ from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.errors import Fault
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stacks.paths import path_volumes
-from skep.model.stacks.risks import FolderVolumes, Risk, RiskKind, Road
+from skep.model.stacks.risks import FolderVolumes, Risk, Road
 from skep.model.views.views import PLAIN, ApplyOptions
-from skep.model.volumes.volumes import VolumeSwap, VolumeUse
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.sandboxes.guards import opening_risks
 from skep.planner.stacks import brokers
@@ -31,16 +30,8 @@ from skep.planner.unsaved.settlements import Verdict
 from skep.planner.volume_backups.database_files import live_images
 from skep.planner.volumes.database_logins import LoginChange, login_note
 from skep.planner.volumes.sharing import second_writer_risks
-from skep.planner.volumes.swaps import (
-    folder_volumes,
-    moves_into,
-    part_of,
-    possible_move_risk,
-    swap_risk,
-    swapped_stacks,
-    volume_uses,
-)
-from skep.planner.volumes.unmounts import switched_volumes
+from skep.planner.volumes.swaps import folder_volumes, moves_into, possible_move_risk, swap_risk
+from skep.planner.volumes.unmounts import Unmount, dropped_volumes, lost_by_renaming, lost_mounts
 from skep.specs.canonical import to_json
 
 
@@ -122,30 +113,19 @@ class StackRisks:
         return (await images.choose(survey, spec, resolve=resolve)).reference
 
     async def _of_volumes(self, survey: StackSurvey, options: ApplyOptions) -> list[Risk]:
-        """The risks of changed mounts. Each volume is named once: as a changed path, a swap or a lost mount."""
-        paths = survey.path_changes()
-        risks = [change.risk for change in paths]
-        told = {change.volume for change in paths}
+        """The risks of changed mounts, and of new volumes that may be meant to have another stack's data."""
+        cluster = survey.cluster.name
+        folder = _folder(survey, options)
+        risks = await self.data.confirmed(cluster, _unmounts(survey, folder))
         if survey.rollback:
-            risks += await self._of_lost_mounts(survey, told)
             return [replace(risk, text=f"{risk.text}. A rollback moves no data", remedy="") for risk in risks]
         if survey.cluster.kind in CONTAINER_CLUSTERS:
-            return [*risks, *await self._of_lost_mounts(survey, told)]
-        folder = _folder(survey, options)
-        # A service that has left the file may still run on its volume when it returns.
-        names = {spec.name for spec in survey.workloads}
-        running = [*(spec for spec in survey.deployed() if spec.name in names), *survey.unmanaged()]
-        swaps = await self.data.swaps(survey.cluster.name, folder, volume_uses(running))
-        lacking = {stack.name for stack in survey.other_stacks} - {*folder.stacks}
-        for kind, swap in swaps.items():
-            own = part_of(swap, survey.spec.name) if kind is RiskKind.VOLUME_REPLACED else swap
-            is_told = {use.volume for use in own.dropped} <= {change.volume for change in paths}
-            if survey.spec.name in swapped_stacks(own) and not is_told:
-                risks.append(swap_risk(kind, own, lacking))
-                switched = switched_volumes(running, survey.workloads) if kind is RiskKind.VOLUME_UNUSED else set()
-                told.update({use.volume for use in own.dropped} - switched)  # a warning must not hide their block
-        risks += await self._of_lost_mounts(survey, told)
-        return [*risks, *await self._of_invalid_stacks(survey, folder, volume_uses(running))]
+            return risks
+        if (swap := moves_into(await self.data.swap(cluster, folder), survey.spec.name)).added:
+            lacking = {stack.name for stack in survey.other_stacks} - {*folder.stacks}
+            return [*risks, swap_risk(swap, lacking)]
+        unused = await self.data.unused_namesakes(cluster, folder, survey.spec.name)
+        return [*risks, *unused, *await self._of_invalid_stacks(survey, folder)]
 
     async def _of_compose_project(self, survey: StackSurvey) -> list[Risk]:
         """The risks of a stack's first deploy, if it takes the place of a Compose project."""
@@ -154,23 +134,12 @@ class StackRisks:
             return []
         return [*empty_path_risks(new, survey.containers, await self.data.volumes(survey.cluster.name))]
 
-    async def _of_lost_mounts(self, survey: StackSurvey, told: Collection[str]) -> list[Risk]:
-        wanted = {spec.name: spec for spec in survey.workloads}
-        risks: list[Risk] = []
-        for old in (*survey.deployed(), *survey.unmanaged()):
-            if old.name in wanted:
-                risks += await self.data.unmounts(survey.cluster.name, old, wanted[old.name], told)
-        return risks
-
-    async def _of_invalid_stacks(
-        self, survey: StackSurvey, folder: FolderVolumes, running: Sequence[VolumeUse]
-    ) -> list[Risk]:
+    async def _of_invalid_stacks(self, survey: StackSurvey, folder: FolderVolumes) -> list[Risk]:
         """The risk that this stack has if the stacks with errors have given up all of their volumes."""
         if not folder.invalid:
             return []
         worst = replace(folder, unread=tuple(name for name in folder.unread if name not in folder.invalid))
-        swaps = await self.data.swaps(survey.cluster.name, worst, running)
-        moves = moves_into(swaps.get(RiskKind.VOLUME_REPLACED, VolumeSwap()), survey.spec.name, folder.invalid)
+        moves = moves_into(await self.data.swap(survey.cluster.name, worst), survey.spec.name)
         return [possible_move_risk(moves)] if moves.added else []
 
     async def _of_containers(self, survey: StackSurvey, options: ApplyOptions) -> Verdict:
@@ -219,7 +188,28 @@ def _searching(options: ApplyOptions) -> Searching:
 
 def _acceptance(survey: StackSurvey, options: ApplyOptions) -> Acceptance:
     road = Road.RECOVERY if survey.rollback else options.road
-    return Acceptance(road, options.accepted_losses, adopts=bool(survey.unmanaged()), pulls=options.resolve)
+    acceptance = Acceptance(road, options.accepted_losses, adopts=bool(survey.unmanaged()), pulls=options.resolve)
+    return replace(acceptance, prunes=bool(survey.pruned()))
+
+
+def _unmounts(survey: StackSurvey, folder: FolderVolumes) -> list[Unmount]:
+    """The mounts that the deploy takes from its services, and the other volumes that it leaves without any."""
+    running = {spec.name: spec for spec in (*survey.deployed(), *survey.unmanaged())}
+    wanted = {spec.name for spec in survey.workloads}
+    declared = {f"{survey.spec.name}_{service.name}" for service in survey.earlier_contents().services}
+    left = [spec for name, spec in running.items() if name in declared - wanted or not survey.own_workload(name)]
+    mounted = {*folder.mounted, *(mount.source for spec in survey.workloads for mount in spec.mounts)}
+    lost: list[Unmount] = []
+    for new in survey.workloads:
+        if old := running.get(new.name):
+            lost += lost_mounts(old, new)
+        else:
+            lost += lost_by_renaming([spec for spec in left if spec.name not in wanted], new, mounted)
+    ending = {*wanted, *survey.pruned()}
+    staying = (spec for spec in (*survey.stored_workloads(), *running.values()) if spec.name not in ending)
+    mounted.update(mount.source for spec in staying for mount in spec.mounts)
+    told = {unmount.volume for unmount in lost}
+    return [*lost, *dropped_volumes((spec for name, spec in running.items() if name in ending), mounted | told)]
 
 
 def _second_writers(survey: StackSurvey) -> Iterator[Risk]:

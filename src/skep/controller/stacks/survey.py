@@ -24,7 +24,6 @@ from skep.planner.render.docker_limits import endpoint_refusal
 from skep.planner.render.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stacks.compose_rules import changes_rules
 from skep.planner.stacks.objects import Inventory, references
-from skep.planner.volumes.paths import PathChange, path_changes
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
 from skep.specs.stack_service import workload_of
@@ -120,10 +119,6 @@ class StackSurvey:
         documents = (self.stored[name] for name in sorted(self.local & self.stored.keys()))
         specs = (spec_of(document.spec) for document in documents if not (document.removed or document.fault))
         return [spec for spec in specs if isinstance(spec, WorkloadSpec)]
-
-    def path_changes(self) -> list[PathChange]:
-        """The changes of paths that leave data behind, also in the services that the request would adopt."""
-        return path_changes([*self.deployed(), *self.unmanaged()], self.workloads)
 
     def unmanaged(self) -> list[WorkloadSpec]:
         """The stack's running services that skep does not manage yet, as workloads."""

@@ -35,20 +35,18 @@ class SentBuilds(StrEnum):
 class RiskKind(Enum):
     """The harm that a deploy may do."""
 
-    VOLUME_REPLACED = auto()
-    """A volume with data gives way to an empty one."""
+    MOUNT_LOST = auto()
+    """A service loses the source at a target that it writes, or a `./path` hides the files that it had there."""
+    VOLUME_DROPPED = auto()
+    """A volume with data loses its last mount."""
+    STACK_RENAMED = auto()
+    """An empty volume takes the place of one that another stack gives up."""
     VOLUME_MAYBE_MOVED = auto()
     """The same may be true, but the stack with the data has errors, so its files do not tell."""
-    BACKED_UP_VOLUME_DROPPED = auto()
-    """A backed-up volume goes out of use, and an empty one starts in another place."""
     VOLUME_UNUSED = auto()
-    """A volume starts empty while another is unused, and nothing shows that it takes that one's place."""
-    PATH_CHANGED = auto()
-    """A `./path` or a database loses its volume, or a path hides other content."""
+    """A volume starts empty, while an unused one has the same key."""
     COMPOSE_PATH_LEFT = auto()
     """A `./path` starts as an empty volume, although a Compose project has had the stack's name on the hosts."""
-    MOUNT_LOST = auto()
-    """A service no longer has any other volume or host path where it had it."""
     DATABASE_VERSION = auto()
     """A database gets a major version that cannot read its files, or a series that skep does not know."""
     IDLE_DATABASE_VERSION = auto()
@@ -100,14 +98,12 @@ class Risk:
     remedy: the sentences that say how to avoid that, without the last full stop.
     path: its place in the stack's file, if it has one.
     names: the volumes or services that `--accept-loss` must name, if the risk blocks.
-    deployed_by: the stacks whose deploys take the risk, if that is not just the judged one.
     """
 
     kind: RiskKind
     text: str
     path: str = ""
     names: tuple[str, ...] = ()
-    deployed_by: tuple[str, ...] = ()
     remedy: str = ""
 
     @property

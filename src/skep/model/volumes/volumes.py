@@ -49,10 +49,6 @@ class VolumeUse:
         return self.volume.removeprefix(f"{self.stack}_")
 
     @property
-    def service(self) -> str:
-        return self.mount.partition(":")[0]
-
-    @property
     def target(self) -> str:
         return self.mount.partition(":")[2]
 

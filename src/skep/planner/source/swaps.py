@@ -7,30 +7,21 @@ The source's record remembers the dropped volumes for as long as the branch has 
 would end once a user removes `shop` by hand, and `store` would start empty after all.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import replace
 
-from skep.model.remarks import Severity
 from skep.model.source.source import SourceRecord, SyncState
-from skep.model.stacks.risks import RiskKind, Road
+from skep.model.stacks.risks import Road
 from skep.model.volumes.volumes import VolumeSwap
 from skep.planner.source.progress import Blocked, Obstacle, StackStates, Syncs, is_refused, moved
-from skep.planner.stacks.risks import SEVERITIES, Acceptance
+from skep.planner.stacks.risks import Acceptance
 from skep.planner.volumes.swaps import (
-    dropped_volumes,
     keeping_advice,
+    left_volumes,
     removal_advice,
-    successors,
     swap_cause,
     swapped_stacks,
 )
-
-
-def blocking_swap(swaps: Mapping[RiskKind, VolumeSwap]) -> VolumeSwap:
-    """The swaps that block a push, as one."""
-    blocking = [swap for kind, swap in swaps.items() if SEVERITIES[kind] is Severity.BLOCKED]
-    dropped = tuple(use for swap in blocking for use in swap.dropped)
-    return VolumeSwap(dropped, tuple(use for swap in blocking for use in swap.added))
 
 
 def with_swap(record: SourceRecord, swap: VolumeSwap) -> SourceRecord:
@@ -64,11 +55,9 @@ def _released(syncs: Syncs, before: VolumeSwap, after: VolumeSwap) -> Syncs:
 
 def swap_advice(swap: VolumeSwap) -> str:
     """Say how to keep the data, and then how to go on without it."""
-    sentences = [f"{keeping_advice(swap)}, and push"]
-    if others := {old.stack for new, old in successors(swap).items() if old.stack != new.stack}:
-        sentences.append(removal_advice(others))
-    sentences.append(Acceptance(Road.PUSH).advice(sorted({use.stack for use in swap.added}), dropped_volumes(swap)))
-    return ". ".join(sentences) + "."
+    removal = removal_advice({use.stack for use in swap.dropped})
+    consent = Acceptance(Road.PUSH).advice(sorted({use.stack for use in swap.added}), left_volumes(swap))
+    return f"{keeping_advice(swap)}, and push. {removal}. {consent}."
 
 
 def swap_text(swap: VolumeSwap) -> str:

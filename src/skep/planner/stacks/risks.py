@@ -19,13 +19,12 @@ from skep.model.suggest import SiteKind
 from skep.model.unsaved import Settlement
 
 SEVERITIES: Mapping[RiskKind, Severity] = {
-    RiskKind.VOLUME_REPLACED:           Severity.BLOCKED,
+    RiskKind.MOUNT_LOST:                Severity.BLOCKED,
+    RiskKind.VOLUME_DROPPED:            Severity.BLOCKED,
+    RiskKind.STACK_RENAMED:             Severity.BLOCKED,
     RiskKind.VOLUME_MAYBE_MOVED:        Severity.BLOCKED,
-    RiskKind.BACKED_UP_VOLUME_DROPPED:  Severity.BLOCKED,
     RiskKind.VOLUME_UNUSED:             Severity.WARNING,
-    RiskKind.PATH_CHANGED:              Severity.BLOCKED,
     RiskKind.COMPOSE_PATH_LEFT:         Severity.BLOCKED,
-    RiskKind.MOUNT_LOST:                Severity.WARNING,
     RiskKind.DATABASE_VERSION:          Severity.BLOCKED,
     RiskKind.IDLE_DATABASE_VERSION:     Severity.WARNING,
     RiskKind.DATABASE_VERSION_UNKNOWN:  Severity.WARNING,
@@ -54,13 +53,14 @@ SEVERITIES: Mapping[RiskKind, Severity] = {
 class Acceptance:
     """The losses that a request has `accepted`, and the facts for the command that would accept others.
 
-    adopts, pulls: the deploy by hand that stands in for a push needs these flags.
+    adopts, pulls, prunes: the deploy by hand that stands in for a push needs these flags.
     """
 
     road: Road
     accepted: Collection[str] = ()
     adopts: bool = False
     pulls: bool = False
+    prunes: bool = False
 
     def severity_of(self, risk: Risk) -> Severity:
         severity = SEVERITIES[risk.kind]
@@ -84,7 +84,9 @@ class Acceptance:
         return f"{condition}, run {commands} in a checkout of this commit, and then `skep source sync`"
 
     def _by_hand(self, stack: str) -> str:
-        return suggest.deploy_by_hand(SiteKind.GIT, stack, pull=self.pulls, wait=True, adopt=self.adopts)
+        return suggest.deploy_by_hand(
+            SiteKind.GIT, stack, pull=self.pulls, wait=True, prune=self.prunes, adopt=self.adopts
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,9 +122,8 @@ def refuse_blocks(action: str, remarks: Iterable[Remark]) -> None:
 
 
 def _consent(subject: str, blocking: Sequence[Risk], acceptance: Acceptance) -> str:
-    stacks = dict.fromkeys(stack for risk in blocking for stack in risk.deployed_by or [subject])
     names = dict.fromkeys(name for risk in blocking for name in risk.names)
-    return acceptance.advice(stacks, names, deletes_data=any(risk.deletes_data for risk in blocking))
+    return acceptance.advice([subject], names, deletes_data=any(risk.deletes_data for risk in blocking))
 
 
 def _worded(risk: Risk, severity: Severity) -> str:

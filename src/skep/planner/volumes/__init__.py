@@ -10,9 +10,9 @@ Read `sites.py` first: it finds each volume's node from labels, stored pins and 
 - `pins.py` chooses the node of a new volume, and gives a service its constraints and its status.
 - `first_use.py` holds a service whose new volume has backups, instead of letting it start empty.
 - `checks.py` refuses a spec that would put two servers on the same data, and warns about data without a pin.
-- `paths.py` says what a `./path` becomes, and finds the changes that would leave its data behind.
+- `paths.py` says what a `./path` becomes.
 - `new_paths.py` decides whether skep creates a path's volume, which every user can then write.
-- `swaps.py` finds a change that puts an empty volume in place of one with data.
+- `unmounts.py` finds the changes of mounts that leave data behind, and `swaps.py` a renamed stack.
 - `databases.py` finds the volumes that hold a database's files.
 - `changes.py` plans `skep volume pin` and `skep volume rm`.
 - `live_containers.py` lists the running containers, whose other files `planner/unsaved/` judges.
