@@ -121,16 +121,20 @@ class SenderBody(Body):
     """The facts by which the risks of stacks are judged. road: a likely loss of data blocks every request but a
     rebuild's, which is `recovery`. outdatedBuilds: the services whose
     source has changed since their build. builds: with `kept`, a job whose build was rolled back neither changes nor
-    runs. `running` also refuses to change any build, and `new` releases such a job."""
+    runs. `running` also refuses to change any build, and `new` releases such a job. staying: the services whose
+    profile is off. The road `install` removes the others that have just left their stack's file."""
 
     road: Literal["install", "by-hand", "recovery"]
     folder: FolderBody | None = None
     outdated_builds: _Names = Field(default_factory=list)
     builds: Literal["recorded", "new", "kept", "running"] = "recorded"
+    staying: _Names = Field(default_factory=list)
 
     def parsed(self) -> Sender:
         folder = self.folder.parsed() if self.folder else None
-        return Sender(Road(self.road), folder, tuple(self.outdated_builds), SentBuilds(self.builds))
+        return Sender(
+            Road(self.road), folder, tuple(self.outdated_builds), SentBuilds(self.builds), tuple(self.staying)
+        )
 
 
 class ApplyBody(Body):

@@ -712,6 +712,7 @@ class Deploy:
     why_no_backup: the reason why it went ahead without the backup that was due.
     abandoned_jobs: the jobs that it leaves alone as a rollback would, because their builds were rolled back.
     backup_stop: its backup needs a stop, for which it is held (`asked`), or to which a user has agreed (`allowed`).
+    dropped: the services that it removes without `prune`, because they have just left the stack's file.
     """
 
     succeeded: bool = False
@@ -742,6 +743,7 @@ class Deploy:
     why_no_backup: str = ""
     abandoned_jobs: tuple[str, ...] = ()
     backup_stop: Literal["", "asked", "allowed"] = ""
+    dropped: tuple[str, ...] = ()
 
     def may_keep(self, service: str) -> bool:
         """Whether the service's `rollback: keep` applies to this deploy."""

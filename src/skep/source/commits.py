@@ -43,6 +43,7 @@ def read_commit(info: CommitInfo, tree: Tree, installation: str, age_key: str) -
             _printable(read.stack.warnings),
             read.stack.locate,
             _printable(read.first_faults),
+            read.stack.disabled,
         )
         for read in found
         if read.spec.name not in faults

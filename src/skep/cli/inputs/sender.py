@@ -14,6 +14,7 @@ def sender_body(sender: Sender) -> dict[str, object]:
         "folder": _folder_body(sender.folder) if sender.folder else None,
         "outdatedBuilds": sender.outdated_builds,
         "builds": sender.builds.value,
+        "staying": sender.staying,
     }
 
 

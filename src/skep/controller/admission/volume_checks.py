@@ -71,6 +71,7 @@ class DataRequest:
 
     workloads: the workloads that the request gives the object.
     pruned, kept: the names of the services that it removes, and of those that it leaves running as they are.
+    making_way: those of the `pruned` whose volumes another service may take.
     networks: the create requests of a stack's networks.
     contents, earlier: a stack's new and stored contents.
     """
@@ -82,6 +83,7 @@ class DataRequest:
     networks: Sequence[JsonObject] = ()
     contents: StackContents = field(default_factory=StackContents)
     earlier: StackContents = field(default_factory=StackContents)
+    making_way: Collection[str] = ()
 
 
 View = TypeVar("View", bound=PlanView | ChangeView)
@@ -194,7 +196,7 @@ class VolumeChecks:
             for spec in request.workloads:
                 faults = found.setdefault(request.key, [])
                 twins = () if spec.name in running else revived_writers(requested[spec.name], kept, ())
-                for text in (*second_writers(spec, requested, running, [*request.pruned, *deleted]), *twins):
+                for text in (*second_writers(spec, requested, running, [*request.making_way, *deleted]), *twins):
                     faults.append(Fault(text, _mounts_path(spec)))
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
                     faults.append(Fault(text, _constraints_path(spec)))

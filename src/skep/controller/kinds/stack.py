@@ -210,7 +210,7 @@ class StackKind(KindHandler):
         spec, deploy = retried(document)
         await self.requests.admit_retry(spec, deploy)
         if current_deploy(document).undoes_if_safe:
-            deploy = Deploy(undoes_if_safe=True)
+            deploy = Deploy(undoes_if_safe=True, dropped=current_deploy(document).dropped)
         if jobs := current_deploy(document).abandoned_jobs:
             deploy = (deploy or Deploy()).leaving(jobs)
         if current_deploy(document).backup_stop and current_deploy(document).held:

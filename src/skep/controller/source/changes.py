@@ -59,12 +59,18 @@ class CheckedStack:
 
     mark: the keyed hash of its files in the commit.
     file: its request, with the options of the source.
+    staying: as in `Sender`.
     """
 
     name: str
     mark: str
     file: SourceFile
     notes: tuple[str, ...]
+    staying: tuple[str, ...]
+
+
+def _sender(stacks: Sequence[CheckedStack], folder: FolderVolumes) -> Sender:
+    return Sender(Road.PUSH, folder, staying=tuple(name for stack in stacks for name in stack.staying))
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,24 +99,24 @@ class StackChanges:
         return [await self._check(stack, specs) for stack in stacks]
 
     async def _check(self, stack: CommitStack, request: Sequence[StackSpec]) -> CheckedStack:
-        """Check one stack's images, and prune its orphaned services only if that loses nothing."""
+        """Check one stack's images, and remove services only if that loses nothing."""
         survey = await self._survey(stack.spec, request)
         if stack.first_faults and (survey.before is None or survey.before.removed):
             raise InvalidError(stack.first_faults)
         if missing := await self.requests.missing_images(survey):
             raise _MissingImagesError([replace(fault, file=stack.file) for fault in missing])
-        orphans = survey.orphans() if self.prune else []
+        orphans = survey.orphans() if self.prune else survey.just_left(stack.disabled)
         losses = await self._losses(survey, orphans) if orphans else []
-        spec = replace(stack.spec, prune=bool(orphans) and not losses)
+        spec = replace(stack.spec, prune=self.prune and bool(orphans) and not losses)
         notes = tuple(f"no service is pruned, because {loss}" for loss in losses)
         file = SourceFile(stack.file, request_text(spec))
-        return CheckedStack(spec.name, stack.mark, file, notes)
+        return CheckedStack(spec.name, stack.mark, file, notes, (*stack.disabled, *(orphans if losses else ())))
 
     async def plan(self, stacks: Sequence[CheckedStack], folder: FolderVolumes) -> tuple[PlanView, ...]:
         options = ApplyOptions(
             marks={stack.name: stack.mark for stack in stacks},
             cached_images=True,
-            sender=Sender(Road.PUSH, folder),
+            sender=_sender(stacks, folder),
         )
         return await self.dry_runs.plan([stack.file for stack in stacks], options)
 
@@ -122,7 +128,7 @@ class StackChanges:
             marks={stack.name: stack.mark for stack in stacks},
             if_generations={str(Key(Kind.STACK, stack.name)): generations[stack.name] for stack in stacks},
             cached_images=True,
-            sender=Sender(Road.PUSH, folder),
+            sender=_sender(stacks, folder),
         )
         changes = await self.commands.apply([stack.file for stack in stacks], by, options)
         return [

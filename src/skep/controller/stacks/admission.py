@@ -157,7 +157,7 @@ def _other_workloads(survey: StackSurvey) -> list[WorkloadSpec]:
         one for name, one in survey.stored.items() if name in survey.local and not one.removed
     )
     others = {one.name: one for one in (*stored, *_neighbour_workloads(survey))}
-    replaced = {*(one.name for one in survey.workloads), *survey.pruned()}
+    replaced = {*(one.name for one in survey.workloads), *survey.making_way()}
     return [one for name, one in others.items() if name not in replaced]
 
 
@@ -168,7 +168,7 @@ def _name_faults(survey: StackSurvey, adopt: bool) -> Iterator[Fault]:
     """Find the services whose names are taken: by another spec, another workload, or an unmanaged service."""
     requested = {one.name for one in _neighbour_workloads(survey)}
     unmanaged = []
-    pruned = survey.pruned()
+    pruned = survey.making_way()
     spellings = {name.casefold(): name for name in sorted({*survey.services, *survey.local}) if name not in pruned}
     for workload in survey.workloads:
         name = workload.name
@@ -340,7 +340,7 @@ def _port_faults(survey: StackSurvey) -> Iterator[Fault]:
     stored = [one for name, one in survey.stored.items() if name in survey.local]
     after = {one.name: published_ports(one) for one in publishing_workloads(stored)} | live
     after |= {one.name: published_ports(one) for one in _neighbour_workloads(survey)}
-    leaving = [one.key.name for one in stored if one.removed] + survey.pruned()
+    leaving = [one.key.name for one in stored if one.removed] + survey.making_way()
     after |= {name: {} for name in (*leaving, *(one.name for one in survey.workloads))}
     for workload in survey.workloads:
         ports = _published(origin_of(workload).body)

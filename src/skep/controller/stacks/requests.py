@@ -126,7 +126,8 @@ def data_request(survey: StackSurvey) -> DataRequest:
     earlier = survey.earlier_contents()
     pruned = survey.pruned()
     kept = survey.kept()
-    return DataRequest(survey.spec.key, survey.workloads, pruned, kept, contents.networks, contents, earlier)
+    request = DataRequest(survey.spec.key, survey.workloads, pruned, kept, contents.networks, contents, earlier)
+    return replace(request, making_way=survey.making_way())
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,9 +181,17 @@ class StackRequests:
         }
         if before and jobs:
             spec = with_jobs_left(spec, before, jobs)
-        survey = await self.surveyor.survey(spec, cluster, request)
+        survey = await self._with_dropped(await self.surveyor.survey(spec, cluster, request), options)
         survey = await self.usual.completed(survey, is_rebuild=options.road is Road.RECOVERY)
         return leaving(survey, sorted(jobs))
+
+    async def _with_dropped(self, survey: StackSurvey, options: ApplyOptions) -> StackSurvey:
+        """Let a deploy of a folder or a commit remove the services that have just left the stack's file."""
+        if options.sender is None or options.road not in (Road.INSTALL, Road.PUSH):
+            return survey
+        stack = survey.spec.name
+        left = survey.just_left((*options.sender.staying, *await self.taken_over(stack)))
+        return replace(survey, dropped=tuple(name.removeprefix(f"{stack}_") for name in left))
 
     async def _sent_builds(self, stack: str, options: ApplyOptions) -> SentBuilds:
         """The origin of a request's builds. Its files cannot name them if the servers keep the records."""
@@ -194,7 +203,8 @@ class StackRequests:
     async def _survey_stored(self, spec: StackSpec) -> StackSurvey:
         """Survey the stack's newest deploy."""
         survey = await self.survey(spec, [spec])
-        return leaving(survey, current_deploy(survey.before).abandoned_jobs) if survey.before else survey
+        deploy = current_deploy(survey.before) if survey.before else Deploy()
+        return leaving(replace(survey, dropped=deploy.dropped), deploy.abandoned_jobs)
 
     async def admit(self, spec: StackSpec, request: Sequence[Spec], options: ApplyOptions) -> StackSurvey:
         """Survey the stack. Raises InvalidError with all reasons why it cannot be deployed."""
@@ -356,7 +366,7 @@ class StackRequests:
             changes = _changes_of(spec.name, plan)
             deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)), no_backup=_skips_set(spec, options))
             deploy = replace(deploy, changes_services=changes_services(plan.stack.services if plan.stack else ()))
-            deploy = deploy.leaving(survey.abandoned_jobs)
+            deploy = replace(deploy.leaving(survey.abandoned_jobs), dropped=survey.dropped)
             if backs_up and await self._agreed_stops(survey, options):
                 deploy = replace(deploy, backup_stop="allowed")
             mark = options.marks.get(spec.name)

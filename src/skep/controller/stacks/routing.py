@@ -142,7 +142,7 @@ def other_specs(survey: StackSurvey) -> list[JsonObject]:
     """
     stacks = _other_stacks(survey)
     declared = specs_of(stacks.values())
-    known = {*(spec["Name"] for spec in declared), *(one.name for one in survey.workloads), *survey.pruned()}
+    known = {*(spec["Name"] for spec in declared), *(one.name for one in survey.workloads), *survey.making_way()}
 
     def is_leaving(name: str) -> bool:
         stored = survey.stored.get(name)

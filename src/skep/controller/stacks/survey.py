@@ -1,6 +1,6 @@
 """Reads everything that admission and the plan need to know about a stack and its cluster. Changes nothing."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters.registry import ClusterRegistry
@@ -9,7 +9,7 @@ from skep.controller.clusters.topology import Topology, unplaced
 from skep.controller.off_loop import compute_off_loop
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.state.specs import SpecCatalog
-from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_history import current_deploy, stack_of
 from skep.controller.state.stack_workloads import is_kept, workloads_of
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
 from skep.model.docker.engine import ClusterKind, ClusterSnapshot, Container, Service
@@ -44,7 +44,7 @@ class StackSurvey:
     unreachable: the reason why the inventory and the services are unknown, if they are.
     rollback: set if the request is a rollback.
     is_repeat: the request retries or resumes a stored deploy.
-    abandoned_jobs: as in `Deploy`.
+    abandoned_jobs, dropped: as in `Deploy`.
     site: the way in which the stack is deployed, which advice must fit.
     closed_routes: the spec of their carrier, if the Swarm has one.
     is_rehearsal: as in `Installed`.
@@ -70,6 +70,7 @@ class StackSurvey:
     rollback: Deploy | None = None
     is_repeat: bool = False
     abandoned_jobs: tuple[str, ...] = ()
+    dropped: tuple[str, ...] = ()
     site: SiteKind = SiteKind.PLAIN
     closed_routes: JsonObject | None = None
     is_rehearsal: bool = False
@@ -91,13 +92,24 @@ class StackSurvey:
     def removes(self, orphan: str) -> bool:
         """Whether the request removes a service that is in no file."""
         if self.rollback is None:
-            return self.spec.prune
+            return self.spec.prune or orphan.removeprefix(f"{self.spec.name}_") in self.dropped
         own = self.own_workload(orphan)
         return bool(own and own.owner and own.owner.created_in > self.rollback.restores)
 
     def pruned(self) -> list[str]:
         """The names of the services that the request removes."""
         return [name for name in self.orphans() if self.removes(name)]
+
+    def making_way(self) -> list[str]:
+        """The removed services whose domains, ports and volumes others may take. That outage needs `prune`."""
+        return self.pruned() if self.spec.prune or self.rollback else []
+
+    def just_left(self, staying: Collection[str]) -> list[str]:
+        """The orphans that the previous generation declared, or was still to remove, apart from the `staying` ones."""
+        unremoved = current_deploy(self.before).dropped if self.before else ()
+        previous = {*(service.name for service in self.earlier_contents().services), *unremoved}
+        own = (name for name in self.orphans() if self.own_workload(name) and name not in staying)
+        return [name for name in own if name.removeprefix(f"{self.spec.name}_") in previous]
 
     def kept(self) -> list[str]:
         """The names of the services that a rollback leaves as they are, or of the abandoned jobs."""

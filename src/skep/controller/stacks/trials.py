@@ -132,7 +132,7 @@ class Trials:
                 candidate = self._candidate(document, service, change, domains.get(service.name, ()))
                 candidates.append(self._as_proxy(candidate, behind, deploy) if service.name in proxies else candidate)
         now_s = self._clock.monotonic_s()
-        is_pruning = facts.prune and not all(service.declared for service in facts.services)
+        is_pruning = any(service.is_dropped or (facts.prune and not service.declared) for service in facts.services)
         is_rolled_out = len(settled) == len(running) and not is_pruning
         found = TrialFacts(
             tuple(candidates), frozenset(deploy.guarded), is_rolled_out, now_s, self._are_all_up(document, facts)

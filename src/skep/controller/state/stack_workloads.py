@@ -14,7 +14,7 @@ from skep.model.views.views import KeyView
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.planner.stacks.objects import with_deployed_names
 from skep.specs.stack_service import workload_of
-from skep.store.documents import SpecDocument, spec_of
+from skep.store.documents import SpecDocument, readable, spec_of
 
 
 def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
@@ -100,6 +100,7 @@ class OwnedWorkloads:
             assert isinstance(spec, WorkloadSpec)
             generation = stored.owner.generation if stored and stored.owner else 0
             failure = stored.owner.failure if stored and stored.owner and generation == stack.generation else ""
+            is_dropped = name in current_deploy(stack).dropped
             if stored and current_deploy(stack).may_keep(name) and is_kept(stored, stack):
                 generation = stack.generation  # Writing it again would retry a failed job.
             facts.append(
@@ -116,10 +117,20 @@ class OwnedWorkloads:
                     stop=stored.stopped if stored and not stored.removed else None,
                     restored_after=failure,
                     is_kept_job=name in current_deploy(stack).kept_jobs,
+                    is_dropped=is_dropped,
+                    former_dependants=_former_dependants(stack, name) if is_dropped else frozenset(),
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
                 )
             )
         return tuple(facts)
+
+
+def _former_dependants(stack: SpecDocument, name: str) -> frozenset[str]:
+    """The services that depend on this one in any kept revision."""
+    services = (
+        service for revision in readable(stack.history) for service in stack_of(revision.spec).contents.services
+    )
+    return frozenset(service.name for service in services if any(need.service == name for need in service.depends_on))
 
 
 def _claims(spec: WorkloadSpec) -> frozenset[str]:

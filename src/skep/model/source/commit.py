@@ -53,6 +53,7 @@ class CommitStack:
     mark: a keyed hash of the rendered content. It equals that of `skep install` for the same content.
     locate: adds the file and line to a fault that a server has found.
     first_faults: these refuse the stack only if the server does not have it yet.
+    disabled: the full names of the services that no active profile includes.
     """
 
     file: str
@@ -61,6 +62,7 @@ class CommitStack:
     warnings: tuple[Fault, ...] = ()
     locate: Callable[[Fault], Fault] = field(default=lambda fault: fault, repr=False, compare=False)
     first_faults: tuple[Fault, ...] = ()
+    disabled: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -134,9 +134,11 @@ class Sender:
     """The road of a request, and the facts that only its sender knows. The server decides what follows from them.
 
     outdated_builds: the full names of the services whose source has changed since their build.
+    staying: the full names of the services that the files lack, but that must not be removed for that.
     """
 
     road: Road = Road.BY_HAND
     folder: FolderVolumes | None = None
     outdated_builds: tuple[str, ...] = ()
     builds: SentBuilds = SentBuilds.RECORDED
+    staying: tuple[str, ...] = ()

@@ -273,9 +273,11 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
-    for reason in sorted(
-        stated.keys() & {"Orphaned", "JobsUndone", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}
-    ):
+    if "Orphaned" in stated:
+        runs = any(member.life == "orphaned" and member.running for member in facts.view.members)
+        orphaned = _problem(facts, "Orphaned", SIDE_RULES["Orphaned"], stated["Orphaned"])
+        yield replace(orphaned, attention=Attention.NEEDS_YOU if runs else Attention.ON_PURPOSE)
+    for reason in sorted(stated.keys() & {"JobsUndone", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(
         stated.keys() & {"DataLeftBehind", "DataNotRolledBack", "DataMayBeMigrated", "DriftReturns", "UnnamedBroker"}

@@ -95,6 +95,7 @@ class ServiceFacts:
     is_kept_job: this deploy is a rollback that does not depend on its result.
     was_killed: since this deploy began, Docker has killed a container that did not stop in time.
     hold_failure: why its requests may not have waited through this deploy, although the plan expected that.
+    is_dropped: as in `Deploy.dropped`. It then stays until its `former_dependants` run without it.
     """
 
     name: str
@@ -113,6 +114,8 @@ class ServiceFacts:
     is_kept_job: bool = False
     was_killed: bool = False
     hold_failure: str = ""
+    is_dropped: bool = False
+    former_dependants: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,7 +268,8 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     plan = StackPlan(states, ready=ready, failure=failure, is_blameless=is_blameless)
     is_paused = facts.paused and not facts.removed
     if not (hold or failure or is_paused):
-        leaving = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
+        removing = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
+        leaving = (service for service in removing if not _is_still_needed(facts, service, rollouts))
         plan = replace(
             plan,
             deploy=tuple(name for name, awaited in waits.items() if not awaited),
@@ -284,7 +288,7 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     if facts.removed or not service.declared:
         is_added_since = 0 < facts.restores < service.created_in
         is_gone = service.name in facts.removed_elsewhere
-        if facts.removed or facts.prune or is_added_since or is_gone or (view and view.removed):
+        if facts.removed or facts.prune or service.is_dropped or is_added_since or is_gone or (view and view.removed):
             return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
         return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file; deploy with --prune to remove it")
     if service.conflict:
@@ -432,6 +436,15 @@ def is_steady(facts: StackFacts, service: ServiceFacts) -> bool:
     is_idle = service.stop or view.completed or not view.current
     has_drift = any(condition.type is ConditionType.DRIFTED for condition in view.conditions)
     return 0 <= view.observed_age_s <= STEADY_AGE_S and not (is_idle or has_drift or view.paused)
+
+
+def _is_still_needed(facts: StackFacts, service: ServiceFacts, rollouts: Mapping[str, ServiceStatus]) -> bool:
+    """Whether old containers may still depend on a dropped service. It leaves at once if a service waits for that."""
+    declared = [other for other in facts.services if other.declared]
+    if facts.prune or any(other.claims & service.claims for other in declared):
+        return False
+    dependants = (other for other in declared if other.name in service.former_dependants)
+    return any(rollouts[other.name].state not in _AT_REST for other in dependants)
 
 
 def _waits(facts: StackFacts, rollouts: Mapping[str, ServiceStatus], wall_s: float) -> dict[str, str]:

@@ -78,6 +78,11 @@ class Stack:
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
     files: frozenset[str] = field(default=frozenset(), compare=False)
 
+    @property
+    def disabled(self) -> tuple[str, ...]:
+        """The full names of the services that no active profile includes."""
+        return tuple(f"{self.name}_{service}" for service in self.project.section("disabled"))
+
     def severity(self, warning: Fault) -> Severity:
         """The weight with which a command prints one of the warnings."""
         return Severity.NOTE if warning in self.notes else Severity.WARNING

@@ -140,12 +140,15 @@ class Comparison:
             yield f"unchanged in the folder, but {deployed.trouble}"
         declared = {service.name for service in self._stacks[name].spec.contents.services}
         extra = [full_name for service, full_name in deployed.services.items() if service not in declared]
-        if extra and not (self._prune and name in self.due):
+        if name in self.due:  # its deploy removes those that have just left the file
+            staying = () if self._prune else (*deployed.orphans, *self._stacks[name].stack.disabled)
+            extra = [full_name for full_name in extra if full_name in staying]
+        if extra:
             names = (
                 f"{orphan} (its schedule rests)" if orphan in self._found.scheduled else orphan for orphan in extra
             )
             yield (
-                f"these services are not in the folder, and stay: {', '.join(names)}. A renamed worker runs twice. "
+                f"these services are not in the folder, and stay: {', '.join(names)}. "
                 f"To remove them: `{self._pruning_command(name)}`"
             )
 

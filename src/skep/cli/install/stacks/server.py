@@ -59,7 +59,7 @@ class DeployedStack:
 
     reasons: those of its conditions. trouble: its state, unless it is ready.
     undone: describes skep's rollback of its last deploy, if there was one.
-    services: their full names, by their names in the file.
+    services: their full names, by their names in the file. `orphans` are those that its file lacks.
     is_stopped: a user has stopped it, or one of its services.
     without_replicas: the full names of the services whose count is 0.
     is_watched: its newest version serves, and only the server's watch is left.
@@ -70,6 +70,7 @@ class DeployedStack:
     trouble: str
     undone: str
     services: Mapping[str, str]
+    orphans: Collection[str]
     is_stopped: bool
     without_replicas: Collection[str]
     is_watched: bool
@@ -210,13 +211,14 @@ class StackServer:
         options = self.options
         if options.is_rebuild:
             return Sender(Road.RECOVERY)
+        disabled = tuple(name for stack in request for name in stack.stack.disabled)
         if options.pull is Pull.ONLY:  # the folder may be behind the source
-            return Sender(Road.INSTALL)
+            return Sender(Road.INSTALL, staying=disabled)
         read = {stack.spec.name: workloads_in(stack) for stack in self.folder}
         folder = folder_volumes(read, invalid={*options.skipped} - read.keys())
         builds = [] if options.builds_again else [build for stack in request for build in stack.stack.builds]
         outdated = (build.workload for build in builds if options.is_outdated(build))
-        return Sender(Road.INSTALL, folder, tuple(outdated), self._sent_builds())
+        return Sender(Road.INSTALL, folder, tuple(outdated), self._sent_builds(), disabled)
 
     def _sent_builds(self) -> SentBuilds:
         if self.options.no_build:
@@ -331,6 +333,7 @@ def _deployed_stack(view: KeyView) -> DeployedStack:
         else ": ".join(filter(None, (state.word, state.detail))),
         undone=rollback_detail(view),
         services={row["slot"]: row["id"] for row in view["members"] if row["life"] != "removing"},
+        orphans={row["id"] for row in view["members"] if row["life"] in ("orphaned", "unmanaged")},
         is_stopped=bool(view["stopped"] or stopped_services(view)),
         without_replicas={row["id"] for row in view["members"] if not row["wanted"] and row["life"] == "ready"},
         is_watched=is_watched(view),
