@@ -117,7 +117,7 @@ class NodeOutage:
 
     `isBrief`: it ends once a replacement runs elsewhere. That needs no force, nor does a wait for a pinned volume.
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
-    `losesFiles`: it would lose data outside its volumes. Only `acceptLoss` accepts that.
+    `losesFiles`, `isUnseen`: as in the effects of a drain. Only `acceptLoss` accepts that.
     """
 
     service: str
@@ -126,6 +126,7 @@ class NodeOutage:
     leaves_data: bool = False
     loses_files: bool = False
     is_brief: bool = False
+    is_unseen: bool = False
 
     def __str__(self) -> str:
         return f"{self.service}: {self.detail}" if self.service else self.detail

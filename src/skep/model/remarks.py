@@ -23,6 +23,7 @@ class Remark:
 
     losses: the volumes or services that a request must name in `acceptLoss`, to end this block.
     consent: the sentence that says how to do that with a command. Of several blocks, only the last has it.
+    accepted: the names in the request's `acceptLoss` that concern this risk.
     """
 
     text: str
@@ -30,6 +31,7 @@ class Remark:
     is_routine: bool = False
     losses: tuple[str, ...] = ()
     consent: str = ""
+    accepted: tuple[str, ...] = ()
 
     @property
     def full_text(self) -> str:

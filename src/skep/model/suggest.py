@@ -7,7 +7,8 @@ Texts are stored, and read on other computers, so `installation/selection.py` ad
 `tests/cli/test_suggested_commands.py` checks all suggestions against the command table.
 """
 
-from collections.abc import Sequence
+import shlex
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
 from skep.model.folder import STACKS
@@ -193,6 +194,16 @@ def restore_stack(
 def remove_rescue(name: str) -> str:
     """Remove a rescue with its data."""
     return f"skep stack rm {name} --accept-loss {name} --wait"
+
+
+def accept_loss(*names: str) -> str:
+    """The flags that give up the data of these volumes or services."""
+    return " ".join(f"--accept-loss {shlex.quote(name)}" for name in dict.fromkeys(names))
+
+
+def pin_with_loss(volume: str, node: str = "", others: Iterable[str] = ()) -> str:
+    """Pin a volume although its services lose data. The `others` go with it."""
+    return _line(f"skep volume pin {volume}", node, accept_loss(volume, *others))
 
 
 def restore_volume(

@@ -7,6 +7,7 @@ a fallback.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.formats.durations import duration_text
 from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.state import Desired, Life, Member, Observed
@@ -121,7 +122,7 @@ def _explain_trial(member: Member, noun: str) -> str:
     return (
         f"{noun} {_name(member)} keeps the old copy of {', '.join(member.volumes)} until the services have run on the "
         f"new one for {duration_text(TRIAL_S)}, and while it is up with writes that are not saved. "
-        f"To return to it, run `skep volume pin {volume} {node} --force`. "
+        f"To return to it, run `{suggest.pin_with_loss(volume, node)}`. "
         f"To give it up, run `skep volume rm {volume} --node {node} --yes`"
     )
 
@@ -133,8 +134,8 @@ def _explain_pins(members: Sequence[Member], noun: str, way_to_room: str) -> str
     if any(not member.healthy for member in members):
         ways.append("If it is beyond repair, restore a backup: `skep status` has the command, under its node")
     ways.append(
-        f"To give the data up, run `skep volume rm {volume} --force`, or start without it on another node: "
-        f"`skep volume pin {volume} NODE --force`"
+        f"To give the data up, run `skep volume rm {volume} {suggest.accept_loss(volume)}`, or start without it on "
+        f"another node: `{suggest.pin_with_loss(volume, 'NODE')}`"
     )
     return ". ".join(filter(None, (describe_held_volumes(members, noun), *ways)))
 

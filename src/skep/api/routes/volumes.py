@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Request
 from pydantic import Field
 
-from skep.api.bodies import StrictRoute, Why
+from skep.api.bodies import AcceptLoss, StrictRoute, Why
 from skep.api.cluster_names import ClusterName
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.requests import who
@@ -23,16 +23,19 @@ class VolumeBody(Body):
     cluster: ClusterName = ""
     why: Why = ""
     force: bool = False
+    accept_loss: AcceptLoss
     dry_run: bool = False
 
     def to_request(self, volume: str, request: Request) -> VolumeRequest:
-        return VolumeRequest(volume, who(request), self.cluster, self.why, self.force, self.dry_run)
+        losses = tuple(self.accept_loss)
+        return VolumeRequest(volume, who(request), self.cluster, self.why, self.force, self.dry_run, losses)
 
 
 class PinBody(VolumeBody):
     """A request to pin a volume to a node.
 
-    node: any name of the node; defaults to the one that has the volume. The other fields are as for a removal.
+    node: any name of the node; defaults to the one that has the volume. force: let a new volume start empty although
+    it has backups. The other fields are as for a removal.
     """
 
     node: str = ""
@@ -42,7 +45,7 @@ class RemovalBody(VolumeBody):
     """A request to remove a volume.
 
     node: delete only the old copy on this node. cluster: the volume's cluster; defaults to searching all. why: a
-    reason, shown in events. force: go ahead even if services lose data. dryRun: only report the plan.
+    reason, shown in events. acceptLoss: the volumes and services that may lose data. dryRun: only report the plan.
     """
 
     node: Name | None = None

@@ -14,6 +14,7 @@ from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.cli.terminal.output import Table, emit, flush, plain, say, show_whole, tell
 from skep.cli.views import tables
 from skep.cli.waits.wait import PlainProgress, check_detach
+from skep.model import suggest
 from skep.model.formats.durations import duration_text
 
 OUTAGE_S_MAX = 60.0
@@ -63,6 +64,7 @@ def drain(
 
     NODE is a node's hostname, ID or address, or a machine's ID or logical ID. Replicas move at the pace of their
     workload's rollouts. A drain that would take a service down or leave a replica without a node needs --force.
+    One that would start a service without its data needs --accept-loss.
     A service with a pinned volume waits until the node is active again. With --move-data, its volume moves to
     another node first, and it stops only for the last pass of that copy.
 
@@ -128,8 +130,11 @@ def _path(name: str, action: str) -> str:
 def _refuse_harm(name: str, effects: Sequence[DrainEffectView], *, force: bool) -> None:
     """Raise CommandError if the server would refuse a drain with these effects."""
     flush()
-    if losing := [f"--accept-loss {effect['service']}" for effect in effects if effect["losesFiles"]]:
-        raise CommandError(f"draining node {name} would delete data. To accept that, add {plain(' '.join(losing))}")
+    if losing := [effect["service"] for effect in effects if effect["losesFiles"] and not effect["isUnseen"]]:
+        flags = plain(suggest.accept_loss(*losing))
+        raise CommandError(f"draining node {name} would give data up. To accept that, add {flags}")
+    if any(effect["isUnseen"] for effect in effects):
+        raise CommandError(f"skep could not search node {name} for data outside volumes. Try again")
     if not force and any(effect["needsForce"] for effect in effects):
         flags = "--move-data or --force" if any(effect["pinned"] for effect in effects) else "--force"
         raise CommandError(f"draining node {name} needs {flags}")

@@ -1,5 +1,7 @@
 """The commands `volume ls`, `volume pin` and `volume rm`."""
 
+from collections.abc import Sequence
+
 from skep.cli.connection.api_requests import quoted, volume_path
 from skep.cli.connection.client import Client
 from skep.cli.responses import VolumeChangeView, VolumeListView
@@ -42,27 +44,37 @@ def ls(client: Client, cluster: str, form: str) -> None:
         raise CommandError("\n".join(map(plain, errors)))
 
 
-def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: bool, force: bool, form: str) -> None:
+def pin(
+    client: Client,
+    name: str,
+    node: str,
+    cluster: str,
+    why: str,
+    dry_run: bool,
+    losses: Sequence[str],
+    force: bool,
+    form: str,
+) -> None:
     """Keep a volume's services on the node that has its data.
 
     Without NODE, pins the volume where it is. Its services may restart. With NODE, names the node of a volume that is
     new, or whose node is unknown or lost. Volumes that share a service are pinned together.
 
-    No data is copied or deleted. A pin that leaves data behind, or starts a service without it, needs --force.
+    No data is copied or deleted. A pin that leaves data behind, or starts a service without it, needs --accept-loss.
 
     \b
     Examples:
       skep volume pin shop_data
       skep volume pin shop_data worker-2 --dry-run
-      skep volume pin shop_data worker-2 --force --why "disk failed"
+      skep volume pin shop_data worker-2 --accept-loss shop_data --why "disk failed"
     """
     body = {"node": node.removeprefix("node/"), "cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
-    change = client.post(volume_path(name, "pin"), body, CHANGE_S, returns=VolumeChangeView)
+    change = client.post(volume_path(name, "pin"), body | {"acceptLoss": losses}, CHANGE_S, returns=VolumeChangeView)
     state = "pinned" if change["steps"] else "already pinned"
     done = f"Volume {name} is {state} to node {change['node']}."
     _show(change, form, "Nothing was changed." if dry_run and change["steps"] else done)
-    if dry_run and change["losses"] and not force:
-        raise CommandError(f"pinning volume {name} to node {change['node']} needs --force")
+    if change["consent"]:
+        raise CommandError(plain(f"pinning volume {name} to node {change['node']} needs `{change['consent']}`"))
 
 
 def rm(
@@ -73,13 +85,13 @@ def rm(
     why: str,
     dry_run: bool,
     confirmed: bool,
-    force: bool,
+    losses: Sequence[str],
     form: str,
 ) -> None:
     """Delete a volume's data, so that its machine may be replaced.
 
-    Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it shows the plan,
-    and asks on a terminal. A volume that a service mounts needs --force: the service then starts on an empty volume on
+    Removes the pin, and deletes the volume if skep can reach its node. Without --yes, it shows the plan, and asks on
+    a terminal. A volume that a service mounts needs --accept-loss: the service then starts on an empty volume on
     another node.
 
     With --node, deletes only the old copy that a move or restore has left on that node.
@@ -90,8 +102,8 @@ def rm(
       skep volume rm shop_data --node worker-2 --yes
       skep volume rm shop_data --yes --why "the shop is closed"
     """
-    is_plan = dry_run or not (confirmed or force)
-    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan}
+    is_plan = dry_run or not (confirmed or name in losses)
+    body = {"cluster": cluster, "why": why, "acceptLoss": losses, "dryRun": is_plan}
     if node:
         body["node"] = node
     change = client.post(volume_path(name, "remove"), body, CHANGE_S, returns=VolumeChangeView)
@@ -108,10 +120,10 @@ def rm(
     _show(change, form, "Nothing was changed." if is_plan else done)
     if change["error"]:
         raise CommandError(plain(change["error"]))
-    if is_plan and change["losses"] and not (force or node):
-        raise CommandError(f"a service mounts volume {name}. Remove the service first, or use --force")
+    if change["consent"]:
+        raise CommandError(plain(f"to give {data} up, add `{change['consent']}`"))
     if is_plan and not dry_run:
-        raise CommandError(f"to give {data} up, add {'--force' if change['losses'] else '--yes'}")
+        raise CommandError(f"to give {data} up, add --yes")
 
 
 def _show(change: VolumeChangeView, form: str, end: str) -> None:

@@ -155,7 +155,7 @@ NODE_CLUSTER = option(
 )
 DRAIN = (
     switch("dry_run", "--dry-run", "--pretend", help="Show the effects and change nothing."),
-    switch("force", "--force", help="Drain even if services stop, or start without their data."),
+    switch("force", "--force", help="Drain even if services stop."),
     switch("move_data", "--move-data", help="First move the node's pinned volumes to other nodes."),
     option(
         "repository",
@@ -390,15 +390,14 @@ def _source_commands() -> list[Command]:
 def _volume_commands() -> tuple[Command, ...]:
     volume = argument("name", metavar="VOLUME", completes="volume")
     node = argument("node", metavar="[NODE]", required=False, default="", completes="node")
-    moves = switch("force", "--force", help="Pin it even if data stays behind on another node.")
-    yes = switch("confirmed", "--yes", help="Delete the data without asking.")
-    in_use = switch("force", "--force", help="Like --yes, even if services mount the volume.")
+    empty = switch("force", "--force", help="Let a new volume start empty, although it has backups.")
+    yes = switch("confirmed", "--yes", "--force", help="Delete a volume that nothing mounts, without asking.")
     old_copy = _node_option("Delete only the old copy there.")
     common = (NODE_CLUSTER, WHY_FOR_EVENT, DRY_RUN)
     return (
         Command("volume ls", "volumes:ls", [NODE_CLUSTER, OUTPUT]),
-        Command("volume pin", "volumes:pin", [volume, node, *common, moves, OUTPUT]),
-        Command("volume rm", "volumes:rm", [volume, old_copy, *common, yes, in_use, OUTPUT]),
+        Command("volume pin", "volumes:pin", [volume, node, *common, ACCEPT_LOSS, empty, OUTPUT]),
+        Command("volume rm", "volumes:rm", [volume, old_copy, *common, yes, ACCEPT_LOSS, OUTPUT]),
         *_transfer_commands(volume),
     )
 

@@ -339,7 +339,7 @@ class ApiLeader:
 
     def _deploy(self, client: Client, skipped: Collection[str], require_lock: Callable[[], None]) -> list[str]:
         """Deploy the stacks that are not `skipped`, and return the failures."""
-        options = replace(self._deploy_options(), skipped=skipped)
+        options = replace(self._deploy_options(), skipped=skipped, spent_losses=self.machines.spent_losses)
         try:
             deliver_stacks(
                 client, self.stacks, options, told=self._told, require_lock=require_lock, steps=self._steps(client)

@@ -66,6 +66,8 @@ class Machines:
         self._note = console.note
         self._adopt = adopt
         self._told: Sequence[Remark] = ()
+        self.spent_losses: set[str] = set()
+        """The accepted names that a risk of the applied groups has needed."""
         specs = (parsed.spec for parsed in parse.read([file], Kind.GROUP)[0])
         self._groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
 
@@ -130,6 +132,9 @@ class Machines:
             return post_files(client, "/v1/apply", body)
 
         changes = next(self._poll(client, send, OUTAGE_S))
+        self.spent_losses.update(
+            name for change in changes for remark in remarks_of(change) for name in remark.accepted
+        )
         if not staying:  # the notes on an interim list would mislead
             for change in changes:
                 if change["change"] != "unchanged":

@@ -391,7 +391,13 @@ def remarks_of(view: Remarked) -> list[Remark]:
     if "remarks" not in view:
         return [Remark.parse(note) for note in view.get("notes", ())]
     return [
-        Remark(remark["text"], Severity(remark["severity"]), remark["isRoutine"], consent=remark.get("consent", ""))
+        Remark(
+            remark["text"],
+            Severity(remark["severity"]),
+            remark["isRoutine"],
+            consent=remark.get("consent", ""),
+            accepted=tuple(remark.get("accepted", ())),
+        )
         for remark in cast(responses.PlanView, view)["remarks"]  # mypy does not narrow such a union by `in`
     ]
 

@@ -17,6 +17,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.groups.move_advice import MoveAdviser
 from skep.controller.loop.backend import Backend, Resolved, UnavailableActuator
 from skep.controller.volume_pins import Pins, change_mark
+from skep.model import suggest
 from skep.model.errors import NotFoundError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.plan import HostChange
 from skep.model.state import HEALTH, Desired, Entry, Life, Member, Observed, Phase, Record, Role
@@ -219,7 +220,8 @@ class _Removal:
             if pin is None and site.state is VolumeState.LOST and self._is_unaccounted():
                 raise RejectedError(
                     f"it has no node, and may hold volume {volume}, whose node has left the Swarm. Name the node that "
-                    f"has the data with `skep volume pin {volume} NODE`, or start without it by adding --force"
+                    f"has the data with `skep volume pin {volume} NODE`, "
+                    f"or start without it by adding `{suggest.accept_loss(volume)}`"
                 )
             is_new = pin is not None and volume not in data.pins and site.state is not VolumeState.SPLIT
             if pin and is_new and (pin.labelled or await self._is_own_data(data, pin)):

@@ -1,7 +1,7 @@
 """Serves the commands that act beside the reconcile loop: drains, shells, logs and changes of volumes.
 
 To *drain* a node is to move all replicas off it. A *pin* ties a volume, and so its services, to the node that has
-the data. Without `--force`, a drain that takes a service down is refused, and so is a change that loses its data.
+the data. A drain that takes a service down needs `--force`, and a loss of data needs `--accept-loss`.
 An unfinished drain is stored, so the next leader continues it.
 
 - Drains: `nodes.py` takes the requests, and `drain_queue.py` carries them out, one node of a Swarm at a time.

@@ -43,6 +43,7 @@ from skep.model.volumes.volumes import (
     kept_volumes,
 )
 from skep.planner.stack_backups.problems import with_stack
+from skep.planner.unsaved.reports import ending_risks
 from skep.planner.volume_backups.marks import as_whole, last_writer
 from skep.planner.volume_backups.plans import busy_refusal
 from skep.planner.volume_backups.policy_checks import policy_text
@@ -50,7 +51,7 @@ from skep.planner.volume_backups.problems import failed_backups
 from skep.planner.volume_backups.records import old_copies_by_node, pinned, stopper_of, with_old_copy, without_old_copy
 from skep.planner.volume_backups.routes import EngineVolumes
 from skep.planner.volumes import changes
-from skep.planner.volumes.changes import VolumeSurvey
+from skep.planner.volumes.changes import Loss, VolumeSurvey
 from skep.planner.volumes.pins import VolumePresence
 from skep.planner.volumes.sites import SwarmData, pin_to, sites
 from skep.ports import Clock, Engine
@@ -331,7 +332,7 @@ class Volumes:
     # --- Pinning
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
-        """Pin a volume to `node`, or else where it is. Without `force`, raises RefusedError if data is lost."""
+        """Pin a volume to `node`, or else where it is. Raises RefusedError for a loss that lacks its consent."""
         self._observations.require_started()
         if not node and (accepted := await self._accept_damage(request)):
             return accepted
@@ -352,27 +353,40 @@ class Volumes:
             if target is None:
                 raise NotFoundError(f"node {node} has just left the Swarm")
             self._require_no_writer(cluster, volumes, target.id)
-            plan = _pin_plan(cluster, survey, seen, target)
-            plan = replace(plan, losses=(*self._partial_copies(cluster, survey, volumes, target), *plan.losses))
-            restarted = [service.name for service in changes.to_constrain(survey, volumes)]
-            report = await self._cluster_volumes.stops.finds.for_request(cluster, restarted)
-            plan = replace(plan, losses=(*plan.losses, *report.refusals), notes=(*plan.notes, *report.notes))
-            if request.dry_run or not request.force:
-                new = [volume for volume in volumes if not (survey.site(volume).pin or seen[volume].has)]
-                plan = replace(plan, losses=(*plan.losses, *await self._searches.before_pin(cluster, new, target)))
-            if plan.losses and not (request.force or request.dry_run):
-                raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
+            plan = await self._judged(request, _pin_plan(cluster, survey, seen, target), survey, seen, target)
             if plan.steps and not request.dry_run:
                 left = [volume for volume in volumes if _leaves_data(survey, volume, target, seen[volume])]
                 await self._pin_all(cluster, manager, survey, volumes, target, left)
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")
         return plan
 
-    def _partial_copies(self, cluster: str, survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> Iterator[str]:
+    async def _judged(
+        self,
+        request: VolumeRequest,
+        plan: VolumeChangeView,
+        survey: VolumeSurvey,
+        seen: Mapping[str, VolumePresence],
+        node: Node,
+    ) -> VolumeChangeView:
+        """The plan of a pin with its losses. The services that get a constraint lose their containers."""
+        cluster = plan.cluster
+        volumes = [*seen]
+        losses = [*self._partial_copies(cluster, survey, volumes, node)]
+        losses += (Loss(changes.loss(survey, survey.site(name), node, seen[name]), name) for name in volumes)
+        restarted = [service.name for service in changes.to_constrain(survey, volumes)]
+        report = await self._cluster_volumes.stops.finds.for_request(cluster, restarted)
+        losses += changes.restart_losses(ending_risks(report, "restarting"))
+        new = [name for name in volumes if not (survey.site(name).pin or seen[name].has)]
+        if request.dry_run or not request.force:
+            losses += map(Loss, await self._searches.before_pin(cluster, new, node))
+        return changes.with_losses(replace(plan, notes=(*plan.notes, *report.notes)), request, losses)
+
+    def _partial_copies(self, cluster: str, survey: VolumeSurvey, volumes: Sequence[str], node: Node) -> Iterator[Loss]:
         for volume in volumes:
             old = self._old_copies(cluster, volume, survey.data.nodes).get(node.id)
             if old and not old.is_whole:
-                yield f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
+                text = f"the copy of volume {volume} on node {node.name} is incomplete, from an interrupted transfer"
+                yield Loss(text, volume)
 
     async def _accept_damage(self, request: VolumeRequest) -> VolumeChangeView | None:
         """Let services start on a copy that a restore has left incomplete. None if the volume has no such copy."""
@@ -388,13 +402,12 @@ class Volumes:
         if cluster not in damaged:
             return None
         loss = f"its services will run on a copy of volume {volume} that a restore has left incomplete"
-        plan = VolumeChangeView(volume, cluster, steps=(f"use volume {volume} as it is",), losses=(loss,))
+        plan = VolumeChangeView(volume, cluster, steps=(f"use volume {volume} as it is",))
         async with self._pins.lock(cluster):
             await self._require_idle(request, cluster, [volume])
             pin = (await self._pins.stored(cluster)).get(volume)
             self._require_no_writer(cluster, [volume], pin.node_id if pin else "")
-            if not (request.force or request.dry_run):
-                raise RefusedError(f"{loss}. To go ahead, use --force")
+            plan = changes.with_losses(plan, request, [Loss(loss, volume)])
             if not request.dry_run:
                 await self._mark_accepted(cluster, volume)
                 await self._transfers.change(cluster, volume, lambda document: replace(document, damage=""))
@@ -494,7 +507,7 @@ class Volumes:
     # --- Removing
 
     async def remove(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
-        """Give a volume's data up. With `force`, its services start on an empty volume on another node.
+        """Give a volume's data up. Its services, if any, start on an empty volume on another node.
 
         With `node`, delete only the old copy on that node.
         """
@@ -511,14 +524,10 @@ class Volumes:
             seen = await self._pins.look_for(cluster, volume, survey.data.nodes)
             old_copies = self._old_copies(cluster, volume, survey.data.nodes).keys() - seen.lacks
             seen = replace(seen, has=seen.has | old_copies)
-            if site.services and not (request.force or request.dry_run):
-                raise RefusedError(
-                    f"{', '.join(site.services)} would lose all data of volume {volume}. Remove the service first, or "
-                    "use --force to start it on an empty volume on another node"
-                )
             target = changes.fresh_node(survey, site, seen) if site.services else None
             holder = site.node if site.node and site.node.id in seen.has and not seen.remote else None
             plan = _removal_plan(cluster, survey, site, seen, holder, target)
+            plan = changes.with_losses(plan, request, [Loss(text, volume) for text in plan.losses])
             if request.dry_run:
                 return plan
             if target:
@@ -601,11 +610,10 @@ class Volumes:
             plan = replace(plan, steps=(f"forget the old copy of volume {volume} on node {node.name}",), notes=(note,))
         if site.pin and (site.node is None or site.node.state == "down") and old and old.is_whole:
             gone = f"node {site.pin.node_name} {'is down' if site.node else 'has left the Swarm'}"
-            plan = replace(plan, losses=(f"{gone}, so this copy of volume {volume} may be the last one",))
+            loss = Loss(f"{gone}, so this copy of volume {volume} may be the last one", volume)
+            plan = changes.with_losses(plan, request, [loss])
         if request.dry_run:
             return plan
-        if plan.losses and not request.force:
-            raise RefusedError(f"{plan.losses[0]}. To go ahead, use --force")
         manager = await self._clusters.manager(cluster)
         if volume in marked(node, CopyState.FALLBACK):  # its machine is free, even if that is dead
             await change_mark(manager, node.id, volume, as_whole)
@@ -693,7 +701,6 @@ def _pin_plan(cluster: str, survey: VolumeSurvey, seen: Mapping[str, VolumePrese
         cluster,
         node.name,
         steps=(*labels, *changes.service_steps(survey, volumes, node, jobs)),
-        losses=tuple(filter(None, (changes.loss(survey, survey.site(name), node, seen[name]) for name in volumes))),
         notes=tuple(changes.notes(survey, seen, node, jobs)),
     )
 

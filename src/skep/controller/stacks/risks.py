@@ -20,6 +20,7 @@ from skep.model.stacks.paths import path_volumes
 from skep.model.stacks.risks import FolderVolumes, Risk, Road
 from skep.model.views.views import PLAIN, ApplyOptions
 from skep.planner.render.service_spec import UID_LABEL
+from skep.planner.render.stack_service import origin_of, replicas_of
 from skep.planner.sandboxes.guards import opening_risks
 from skep.planner.stacks import brokers
 from skep.planner.stacks.compose_projects import empty_path_risks
@@ -148,7 +149,7 @@ class StackRisks:
             return Verdict()
         may_move = options.road is Road.PUSH or options.resolve or survey.spec.resolve_image == "always"
         is_repeat = survey.rollback is not None or survey.is_repeat
-        candidates = {*_changed_services(survey)}
+        candidates = {*_changed_services(survey)} - {*_grown_services(survey)}
         if may_move or is_repeat:  # the tags are looked up first only if that may save the search
             candidates = (
                 {spec.name for spec in survey.workloads} if candidates else await self._replaced(survey, options)
@@ -242,6 +243,20 @@ def _folder(survey: StackSurvey, options: ApplyOptions) -> FolderVolumes:
     beside = {spec.name: workloads_of(spec, "") for spec in survey.neighbours if isinstance(spec, StackSpec)}
     others = [*folder.stacks, *folder.unread] if folder else [stack.name for stack in survey.other_stacks]
     return folder_volumes({**beside, survey.spec.name: survey.workloads}, unread=others)
+
+
+def _grown_services(survey: StackSurvey) -> Iterator[str]:
+    """The services that only get more replicas, which ends no container."""
+    before = {spec.name: spec for spec in survey.deployed()}
+    for spec in survey.workloads:
+        live = survey.services.get(spec.name)
+        old = before.get(spec.name)
+        own = survey.own_workload(spec.name)
+        if not (live and old and own and live.labels.get(UID_LABEL) == own.uid):
+            continue
+        has_same_tasks = origin_of(old).body["TaskTemplate"] == origin_of(spec).body["TaskTemplate"]
+        if has_same_tasks and max(old.count, replicas_of(live.spec)) < spec.count:
+            yield spec.name
 
 
 def _changed_services(survey: StackSurvey) -> Iterator[str]:

@@ -140,8 +140,8 @@ class StackSurvey:
         return [workload_of(StackService(one.name.removeprefix(f"{stack}_"), one.spec), stack, "") for one in live]
 
     def changes_rules(self) -> bool:
-        """Whether the request adds `x-skep.compose` to services that the stack has, or removes it."""
-        return changes_rules(self.spec, self.deployed())
+        """Whether the request adds `x-skep.compose` to running services or removes it, and changes a value."""
+        return changes_rules(self.workloads, self.deployed())
 
     def new_workloads(self) -> list[WorkloadSpec]:
         """The services that the request starts for the first time."""

@@ -107,6 +107,11 @@ class Risk:
     remedy: str = ""
 
     @property
+    def offered_names(self) -> tuple[str, ...]:
+        """The `names` that a refusal offers to give up. If skep could not look, the user should try again instead."""
+        return () if self.kind is RiskKind.FILES_UNSEEN else self.names
+
+    @property
     def deletes_data(self) -> bool:
         """Whether the change itself may delete data. The other risks leave it in an old volume, or in a backup."""
         removals = (RiskKind.RESCUE_DELETED, RiskKind.MACHINE_DESTROYED)

@@ -475,7 +475,8 @@ class DrainEffectView:
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
     `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service would lose data
-    outside its volumes, and `acceptLoss` lacks its name. `force` does not accept that.
+    outside its volumes, or start without its `volumes`, and `acceptLoss` lacks its name. `force` does not accept that.
+    `isUnseen`: skep only could not search it for such data, so the request should be repeated.
     """
 
     service: str
@@ -487,6 +488,7 @@ class DrainEffectView:
     volumes: tuple[str, ...] = ()
     pinned: bool = False
     loses_files: bool = False
+    is_unseen: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -116,7 +116,10 @@ class DescriptionView(KeyView):
 
 @dataclass(frozen=True, slots=True)
 class VolumeRequest:
-    """A request to change a volume. An empty `cluster` stands for the only Swarm that has it."""
+    """A request to change a volume. An empty `cluster` stands for the only Swarm that has it.
+
+    force: a new volume may start empty although it has backups. Any other loss needs its name in `accepted_losses`.
+    """
 
     volume: str
     who: str
@@ -124,6 +127,7 @@ class VolumeRequest:
     why: str = ""
     force: bool = False
     dry_run: bool = False
+    accepted_losses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +136,8 @@ class VolumeChangeView:
 
     node: the node that the volume is pinned to afterwards, if any.
     steps: a sentence for each change. Empty if there is nothing to change.
-    losses: the consequences that need `force`, the worst first.
+    losses: the consequences that need a consent, the worst first.
+    consent: the flags that the request lacks for these, such as `--accept-loss shop_data`. Empty if it lacks none.
     error: why the data is still on its node, although skep tried to delete it.
     """
 
@@ -143,6 +148,7 @@ class VolumeChangeView:
     losses: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     error: str = ""
+    consent: str = ""
 
 
 def view_of(site: VolumeSite, cluster: str) -> VolumeView:

@@ -8,6 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.json import list_at, number_at, object_at, value_at
 from skep.model.runs.runs import RUN_LABEL
@@ -61,7 +62,10 @@ def drain_effects(
         for effect, s in zip(effects, ordered, strict=True)
     )
     sandboxed = {service.name for service in services if SANDBOX_LABEL in service.labels}
-    told = (replace(effect, needs_force=False) if effect.service in sandboxed else effect for effect in told)
+    told = (
+        replace(effect, needs_force=False, loses_files=False) if effect.service in sandboxed else effect
+        for effect in told
+    )
     return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
 
 
@@ -101,8 +105,8 @@ def _with_data(
         )
     empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
     # A service with replicas on other nodes already works with a copy on each.
-    needs_force = effect.needs_force or effect.replicas == effect.running
-    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes, needs_force=needs_force)
+    has_only_copy = effect.replicas == effect.running
+    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes, loses_files=has_only_copy)
 
 
 def only_copies(
@@ -176,9 +180,9 @@ def early_leavers(effects: Sequence[DrainEffectView], services: Sequence[Service
 def losses(effects: Sequence[DrainEffectView]) -> str:
     """Describe the effects that need --accept-loss, and that flag. Empty if none needs it."""
     losing = [effect for effect in effects if effect.loses_files]
-    flags = " ".join(f"--accept-loss {effect.service}" for effect in losing)
     details = "; ".join(f"{effect.service}: {effect.detail}" for effect in losing)
-    return f"{details}. To delete the data and go on, repeat the command with `{flags}`" if losing else ""
+    flags = suggest.accept_loss(*(effect.service for effect in losing if not effect.is_unseen))
+    return f"{details}. To give the data up and go on, repeat the command with `{flags}`" if flags else details
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.docker.engine import ALIVE_STATES, WANTED_STATES, Node, Service, is_global, is_job
 from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.json import number_at, value_at
@@ -102,9 +103,9 @@ def no_spare(node: Node, nodes: Sequence[Node]) -> str:
 def _outage(effect: DrainEffectView, *, is_sound: bool) -> NodeOutage:
     """`is_sound`: the service has all of its replicas and a finished rollout, so a replacement is likely to start."""
     if effect.loses_files:
-        return NodeOutage(effect.service, effect.detail, leaves_data=True, loses_files=True)
+        return NodeOutage(effect.service, effect.detail, leaves_data=True, loses_files=True, is_unseen=effect.is_unseen)
     stays = effect.effect == "stop"
-    if is_sound and not stays and not effect.volumes:
+    if is_sound and not stays:
         return NodeOutage(effect.service, effect.detail, needs_force=False, is_brief=True)
     return NodeOutage(effect.service, effect.detail, not (effect.pinned and stays), bool(effect.volumes) and not stays)
 
@@ -190,9 +191,12 @@ def version_warning(names: Sequence[str], before: str, after: str, *, is_past: b
     return f"{change}, another major version. Read its release notes" if old != new else ""
 
 
-def losses_of(outages: Sequence[NodeOutage]) -> str:
-    """The flags that would accept the data that these outages delete, or ""."""
-    return " ".join(f"--accept-loss {outage.service}" for outage in outages if outage.loses_files)
+def losses_of(outages: Sequence[NodeOutage], way: str) -> str:
+    """Describe the outages that give data up, or return "". `way` begins the sentence that says how to accept them."""
+    losing = [outage for outage in outages if outage.loses_files]
+    flags = suggest.accept_loss(*(outage.service for outage in losing if not outage.is_unseen))
+    details = "; ".join(map(str, losing))
+    return f"{details}. {way} `{flags}`" if flags else details
 
 
 def skip_reason(outages: Sequence[NodeOutage], *, are_allowed: bool) -> str:

@@ -178,8 +178,7 @@ def _obstacles(request: RoundRequest, survey: RoundSurvey, taken: Sequence[Round
     for node in taken:
         if node.id in survey.faults:
             yield f"node {node.name}: {survey.faults[node.id]}"
-        if losses := [str(outage) for outage in node.outages if outage.loses_files]:
-            ways = f"To go on without the node, use --ignore {node.name}. To delete the data and go on, use"
-            yield f"node {node.name}: {'; '.join(losses)}. {ways} `{checks.losses_of(node.outages)}`"
+        if losses := checks.losses_of(node.outages, "To give the data up and go on, use"):
+            yield f"node {node.name}: {losses}. To go on without the node, use --ignore {node.name}"
         elif not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
             yield f"node {node.name} needs --force: {'; '.join(harm)}"

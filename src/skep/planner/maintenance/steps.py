@@ -419,9 +419,9 @@ def _unaccepted(stored: StoredRound, node: Node, outages: Sequence[NodeOutage], 
     if round.group and (note := checks.skip_reason(outages, are_allowed=round.force)):
         why = f"node {node.name} would cause an outage: {'; '.join(map(str, outages))}"
         return Wait(why, GRACE_S, then=_skipped(stored, node.id, note))
-    if flags := checks.losses_of(outages):
+    if losses := checks.losses_of(outages, "To give the data up, resume with"):
         why = f"node {node.name}: {'; '.join(str(outage) for outage in outages if outage.loses_files)}"
-        return Wait(why, REPLICAS_S, then=stopped(stored, f"{why}. To delete the data, resume with `{flags}`", now_s))
+        return Wait(why, REPLICAS_S, then=stopped(stored, f"node {node.name}: {losses}", now_s))
     harm = "; ".join(str(outage) for outage in outages if outage.needs_force and not round.force)
     return _needs_force(stored, node, harm, REPLICAS_S, now_s) if harm else None
 

@@ -3,20 +3,28 @@
 That key decides whether the stack's files are read by the rules of Compose or of `docker stack deploy`. The same files
 then give other values, and no diff of the files shows which. For example, an `env_file` has `PASSWORD="secret"`.
 Compose removes the quotes, and Swarm's rules keep them. The application would get another password, while its database
-keeps the one with which it was created.
+keeps the one with which it was created. If no such value changes, the key needs no consent.
 """
 
 from collections.abc import Iterable
+from operator import attrgetter
 
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stacks.risks import Risk, RiskKind, Road
 
+_VALUES = attrgetter("env", "command", "args", "ports", "mounts", "secrets", "configs", "user", "working_dir")
+"""The fields of a service that may hold a password, or decide who reaches its data."""
 
-def changes_rules(stack: StackSpec, running: Iterable[WorkloadSpec]) -> bool:
-    """Whether the files are read by other rules than a service that the stack has, and keeps."""
-    wanted = {service.name: service.options.compose for service in stack.contents.services}
-    origins = (workload.stack for workload in running if workload.stack)
-    return any(wanted.get(origin.service, origin.options.compose) != origin.options.compose for origin in origins)
+
+def changes_rules(wanted: Iterable[WorkloadSpec], running: Iterable[WorkloadSpec]) -> bool:
+    """Whether a running service is read by other rules, and gets another value."""
+    before = {spec.name: spec for spec in running}
+    pairs = ((before[spec.name], spec) for spec in wanted if spec.name in before)
+    return any(_has_key(old) != _has_key(new) and _VALUES(old) != _VALUES(new) for old, new in pairs)
+
+
+def _has_key(spec: WorkloadSpec) -> bool:
+    return spec.stack is not None and spec.stack.options.compose
 
 
 def rules_risk(stack: StackSpec, road: Road) -> Risk:

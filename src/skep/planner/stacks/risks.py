@@ -7,7 +7,6 @@ manager's API are never blocked, and get a warning. So does a rollback, unless i
 Nothing stores that consent. A risk is a difference from the deployed stack, so the next deploy no longer has it.
 """
 
-import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
@@ -68,12 +67,16 @@ class Acceptance:
         passes = is_accepted or self.road in (Road.RECOVERY, Road.SUBMIT)
         return Severity.WARNING if severity is Severity.BLOCKED and passes else severity
 
+    def names_in(self, risk: Risk) -> tuple[str, ...]:
+        """The accepted names that concern this risk."""
+        return tuple(name for name in risk.names if name in self.accepted)
+
     def advice(self, stacks: Iterable[str], names: Iterable[str], *, deletes_data: bool = False) -> str:
         """The sentence that says how to accept the loss of these names, without its full stop.
 
         A user who has just added a volume for a database does mean that change, so a deletion must be named.
         """
-        flags = " ".join(f"--accept-loss {shlex.quote(name)}" for name in names if name not in self.accepted)
+        flags = suggest.accept_loss(*(name for name in names if name not in self.accepted))
         if not flags:
             by_hand = " and ".join(f"`{self._by_hand(stack)}`" for stack in stacks)
             return f"Pass that to {by_hand} in a checkout of this commit" if self.road is Road.PUSH else ""
@@ -107,9 +110,13 @@ def judge_risks(
     """Give each risk of a stack or workload its severity. The last block says how to accept all of them."""
     severities = {risk: acceptance.severity_of(risk) for risk in risks}
     blocking = [risk for risk, severity in severities.items() if severity is Severity.BLOCKED]
-    remarks = {risk: Remark(_worded(risk, severity), severity) for risk, severity in severities.items()}
-    for risk in blocking:
-        consent = _consent(subject, blocking, acceptance) if risk is blocking[-1] else ""
+    remarks = {
+        risk: Remark(_worded(risk, severity), severity, accepted=acceptance.names_in(risk))
+        for risk, severity in severities.items()
+    }
+    offers = [risk for risk in blocking if risk.offered_names == risk.names]
+    for risk in offers:
+        consent = _consent(subject, offers, acceptance) if risk is offers[-1] else ""
         remarks[risk] = replace(remarks[risk], losses=risk.names, consent=consent)
     blocks = (Fault(f"the deploy is blocked, because {remarks[risk].full_text}", risk.path) for risk in blocking)
     return Judgement(tuple(remarks.values()), tuple(blocks), settlement)

@@ -77,7 +77,7 @@ class MountReport:
         """Why skep must not stop the services for a command that takes no consent."""
         blocking = (risk for risk in ending_risks(self, "stopping") if risk.deletes_data)
         once = "To give the data up just once, first run `skep workload stop {0} --accept-loss {0}`"
-        return [f"{risk.text}. {risk.remedy}. {once.format(*risk.names)}" for risk in blocking]
+        return [". ".join((risk.text, risk.remedy, *map(once.format, risk.offered_names))) for risk in blocking]
 
 
 def mount_report(searched: Sequence[tuple[LiveContainer, ContainerFiles]]) -> MountReport:
@@ -143,12 +143,14 @@ def is_taken(find: Find, folder: DataFolder, fills: Sequence[Fill]) -> bool:
 
 
 def with_files(effect: DrainEffectView, report: MountReport, accepted: Collection[str]) -> DrainEffectView:
-    """Add the files that a drain takes from the service. `report` is about the node."""
+    """Add the files that a drain takes from the service, and its consent. `report` is about the node."""
     own = report.of([effect.service])
     risks = [risk for risk in ending_risks(own, "moving") if risk.deletes_data]
-    is_blocked = bool(risks) and effect.service not in accepted
+    is_blocked = bool(risks or effect.loses_files) and effect.service not in accepted
+    is_unseen = is_blocked and not (effect.loses_files or any(risk.offered_names for risk in risks))
     losses = (f"{risk.text}. {risk.remedy}" if is_blocked else risk.text for risk in risks)
-    return replace(effect, detail="; ".join((effect.detail, *own.notes, *losses)), loses_files=is_blocked)
+    detail = "; ".join((effect.detail, *own.notes, *losses))
+    return replace(effect, detail=detail, loses_files=is_blocked, is_unseen=is_unseen)
 
 
 def _loss(find: Find, text: str, remedy: str) -> Risk:

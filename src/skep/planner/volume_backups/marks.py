@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.docker.engine import Node, Service
 from skep.model.json import value_at
 from skep.model.restic.restic import TARGET_LABEL, VOLUME_LABEL
@@ -205,7 +206,7 @@ def _damaged(document: StoredTransfers, node: str) -> StoredTransfers:
     damage = (
         f"a transfer that skep's state does not know has left volume {volume} on {node} incomplete, so no service "
         f"starts on it. Choose a backup or the saved data from `skep volume history {volume}`, and run `skep volume "
-        f"restore {volume} --at ID --yes`. To use the copy as it is, run `skep volume pin {volume} --force`"
+        f"restore {volume} --at ID --yes`. To use the copy as it is, run `{suggest.pin_with_loss(volume)}`"
     )
     return document if document.damage else replace(document, damage=damage, dependants=())
 

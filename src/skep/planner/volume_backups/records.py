@@ -86,7 +86,7 @@ def _with_copy_state(stored: StoredTransfer, item: TransferItem, document: Store
         left = OldCopy(item.home, item.home_id, stored.halted_s, is_unsaved=is_unsaved, image=item.image)
         document = pinned(document, target_id, left)
         if item.awaits:
-            advice = f"To start without it, run `skep volume pin {item.volume} --force`"
+            advice = f"To start without it, run `{suggest.pin_with_loss(item.volume)}`"
             document = replace(document, damage=f"{awaits_dump_text(item)}. {advice}", dependants=())
     return document
 
@@ -136,7 +136,7 @@ def _damage_text(stored: StoredTransfer, item: TransferItem) -> str:
     or_undo = f", or return to the earlier data with `{undo}`" if item.saved else ""
     return (
         f"a restore has left volume {volume} on {stored.target_of(item)[1]} incomplete, so no service starts on it. "
-        f"Run `{repeat} --yes` again{or_undo}. To use the copy as it is, run `skep volume pin {volume} --force`"
+        f"Run `{repeat} --yes` again{or_undo}. To use the copy as it is, run `{suggest.pin_with_loss(volume)}`"
     )
 
 

@@ -98,7 +98,8 @@ def undo_commands(stored: StoredTransfer) -> tuple[str, ...]:
         has_changed_node = item.home_id not in ("", item.target_id)
         if has_changed_node:  # the earlier data is still on the old node
             if item.fill == "pinned" and item.has_fallback:
-                commands.append(f"skep volume pin {item.volume} {item.home} --force")
+                beside = (other.volume for other in stored.items if other.home_id == item.home_id)
+                commands.append(suggest.pin_with_loss(item.volume, item.home, beside))
         elif item.saved and item.fill in ("partial", "pinned"):
             at = item.saved[:ID_SHOWN]
             commands.append(

@@ -30,6 +30,7 @@ import math
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from skep.model import suggest
 from skep.model.formats.durations import duration_text
 from skep.model.volume_backups.freezes import FreezeState
 from skep.model.volume_backups.swaps import SwapState
@@ -448,7 +449,7 @@ def _await_services(stored: StoredTransfer, facts: TransferFacts) -> Decision:
     if trouble := _start_node_trouble(stored, observed):
         error = f"{down} waits for its data, because {trouble}"
         if transfer.kind is TransferKind.MOVE and not stored.outcome:
-            command = f"`skep volume pin {transfer.volume} {transfer.source} --force`"
+            command = f"`{suggest.pin_with_loss(transfer.volume, transfer.source, transfer.volumes)}`"
             error += f". To return to the old copy, without what it may have written since, run {command}"
         return failed(stored, error, facts.now_s)
     place = "" if transfer.stack else f" on {_start_node(stored, stored.items[0])[1]}, which has its data"

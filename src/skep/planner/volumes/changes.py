@@ -4,16 +4,19 @@ A pin keeps a volume's services on one node, and a site says where a volume live
 `controller/operations/volumes.py` carries the plans out.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.model import suggest
 from skep.model.docker.engine import Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at
 from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
+from skep.model.stacks.risks import Risk
 from skep.model.swarm.service_drain import is_settled, is_updating
 from skep.model.swarm.service_update import STORED_LOGIN, safe_update
+from skep.model.views.volume_views import VolumeChangeView, VolumeRequest
 from skep.model.volume_backups.transfers import TransferItem
 from skep.model.volumes.volumes import (
     VolumeSite,
@@ -119,7 +122,7 @@ def two_copies(site: VolumeSite) -> str:
     new = site.pin.strayed_to
     return (
         f"volume {volume} has its earlier data on node {old}, and a newer copy on node {new}. Choose one: "
-        f"`skep volume pin {volume} NODE --force`"
+        f"`{suggest.pin_with_loss(volume, 'NODE')}`"
     )
 
 
@@ -148,7 +151,7 @@ def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> 
     if others := volumes[1:]:
         raise RefusedError(
             f"the data of {', '.join(others)} would stay behind too, because it shares the services of {volume}. To "
-            f"start them all empty, run `skep volume pin {volume} {found.name} --force`"
+            f"start them all empty, run `{suggest.pin_with_loss(volume, found.name, others)}`"
         )
     return found
 
@@ -178,6 +181,45 @@ def copy_in_use(survey: VolumeSurvey, site: VolumeSite, node: Node, *, is_known_
     if is_known_old or site.state is VolumeState.PINNED:
         return ""
     return f"volume {volume} is {site.state}, so the copy on {node.name} may be the one that counts"
+
+
+# --- Consent
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """A consequence of a request, or none if its `text` is empty.
+
+    name: the volume or service that `--accept-loss` must name. Without one, no data is given up, and `--force` will do.
+    is_offered: the refusal says how to accept it. If skep could not look, the user should try again instead.
+    """
+
+    text: str
+    name: str = ""
+    is_offered: bool = True
+
+
+def restart_losses(risks: Iterable[Risk]) -> Iterator[Loss]:
+    """The losses among the risks to the data outside volumes."""
+    for risk in (risk for risk in risks if risk.deletes_data):
+        yield from (Loss(f"{risk.text}. {risk.remedy}", name, bool(risk.offered_names)) for name in risk.names)
+
+
+def with_losses(plan: VolumeChangeView, request: VolumeRequest, losses: Iterable[Loss]) -> VolumeChangeView:
+    """Add the losses to the plan. Unless the request is a dry run, raises RefusedError if it has not accepted all."""
+
+    def is_accepted(loss: Loss) -> bool:
+        return (loss.name or request.volume) in request.accepted_losses or (request.force and not loss.name)
+
+    losses = [loss for loss in losses if loss.text]
+    refused = [loss for loss in losses if not is_accepted(loss)]
+    if unseen := [loss.text for loss in refused if not loss.is_offered]:
+        raise RefusedError("; ".join(unseen))
+    names = dict.fromkeys(loss.name for loss in refused)
+    consent = " ".join(suggest.accept_loss(name) if name else "--force" for name in names)
+    if refused and not request.dry_run:
+        raise RefusedError(f"{'; '.join(loss.text for loss in refused)}. To go ahead, add `{consent}`")
+    return replace(plan, losses=tuple(loss.text for loss in losses), consent=consent)
 
 
 # --- Consequences

@@ -6,6 +6,7 @@ A pin is a label on the volume's node, and a constraint on that label in each se
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.model import suggest
 from skep.model.docker.engine import WANTED_STATES, Node, Service, Task, is_global
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at
@@ -302,7 +303,7 @@ def excluded(site: VolumeSite, constraints: Sequence[str]) -> str:
 
 def start_empty(volume: str, node: str = "NODE") -> str:
     """The advice on how to start without the pinned data, as the end of a sentence."""
-    return f"start without the data on another node: `skep volume pin {volume} {node} --force`"
+    return f"start without the data on another node: `{suggest.pin_with_loss(volume, node)}`"
 
 
 def _absent(site: VolumeSite, spare_node: str) -> VolumeTrouble | None:
@@ -339,8 +340,8 @@ def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
         ConditionType.UNPINNED,
         "DataLeftBehind",
         f"{who}started on node {new} without the data of volume {volume}, which is on node {old}",
-        f"Both copies are kept. Return to the data with `skep volume pin {volume} {old} --force`, or keep the new "
-        f"copy with `skep volume pin {volume} {new} --force`.",
+        f"Both copies are kept. Return to the data with `{suggest.pin_with_loss(volume, old)}`, or keep the new "
+        f"copy with `{suggest.pin_with_loss(volume, new)}`.",
     )
 
 

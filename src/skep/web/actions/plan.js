@@ -219,7 +219,7 @@ export function drainPlan({ node, effects, moves }) {
   }
   for (const one of effects) {
     plan.items.push({ name: one.service, change: one.effect, fields: [], effects: drainEffects(one) });
-    if (one.needsForce) plan.cautions.push(`Unsafe for ${one.service}: ${one.detail}`);
+    if (one.needsForce || one.losesFiles) plan.cautions.push(`Unsafe for ${one.service}: ${one.detail}`);
     else if (one.volumes.length) plan.cautions.push(`For ${one.service}: ${one.detail}`);
     addTotal(plan, "replica", one.effect, one.replicas);
   }

@@ -105,16 +105,15 @@ export async function proposeForNode(action, id, data = {}) {
   const path = `${pathOf({ kind: "node", name: nodeId || id })}/${action}`;
   const change = /** @type {NodeChangeView} */ (await send("POST", path, { cluster, ...data, dryRun: true }));
   const force = change.effects.some((effect) => effect.needsForce);
-  const startsEmpty = change.effects.some(({ effect, volumes }) => volumes.length && effect !== "stop");
-  const harm = startsEmpty ? "start without their data" : "lose availability";
-  const acceptLoss = change.effects.filter((effect) => effect.losesFiles).map((effect) => effect.service);
+  const losing = change.effects.filter((effect) => effect.losesFiles && !effect.isUnseen);
+  const acceptLoss = losing.map((effect) => effect.service);
   const plan = action === "drain" ? drainPlan(change) : activationPlan(change);
   const consents = { ...(force ? { force } : {}), ...(acceptLoss.length ? { acceptLoss } : {}) };
   return {
     plan: acceptLoss.length ? { ...plan, losses: acceptLoss } : plan,
     label: `${capitalized(action)} ${change.node.name}`,
     hasChanges: change.node.availability !== (action === "drain" ? "drained" : "active"),
-    consent: force ? `Drain even though services ${harm}` : "",
+    consent: force ? "Drain even though services lose availability" : "",
     dependsOnCluster: true,
     holdsData: change.effects.some((effect) => effect.pinned),
     run: (why) => send("POST", path, { cluster, ...data, why, ...consents }),

@@ -9,6 +9,7 @@ from typing import Protocol, TypeVar
 from skep.cli.connection.client import Client
 from skep.cli.connection.polling import poll
 from skep.cli.install.stacks.comparison import Comparison
+from skep.cli.install.stacks.consent import require_risks
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
 from skep.cli.install.stacks.server import DeployEffects, StackServer
 from skep.cli.terminal.board import active_board
@@ -56,6 +57,8 @@ def deliver_stacks(
     server = StackServer(client, stacks, options)
     deploys = _Deploys(server, told, steps)
     found = deploys.with_retries(lambda: Comparison(server))
+    if options.losses and not options.is_rebuild:
+        deploys.with_retries(lambda: require_risks(server, found))
     for name in found.watched:
         await_watch(client, name, options.timeout_s)
     first = set() if options.is_rebuild else awaited_first(found.specs)

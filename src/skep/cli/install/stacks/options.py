@@ -25,6 +25,7 @@ class StackOptions:
     why: the command, for the stacks' histories.
     prune: remove the services, networks, configs and secrets that are no longer in the stacks' files.
     losses: the volumes and services whose data the deploys may lose.
+    spent_losses: those of the `losses` that a risk of the hosts or groups has needed.
     fills: new volumes, each with the container whose database it gets.
     is_dry_run: no deploy follows the plan, which must therefore find all that a deploy would.
     named: stacks that are deployed even after a rollback or a change by hand. No note then mentions other objects.
@@ -46,6 +47,7 @@ class StackOptions:
     prune: bool = False
     no_backup: bool = False
     losses: Sequence[str] = ()
+    spent_losses: Collection[str] = ()
     fills: Sequence[tuple[str, str]] = ()
     is_dry_run: bool = False
     rollback_on_failure: bool = False

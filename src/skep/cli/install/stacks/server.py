@@ -103,6 +103,7 @@ class DeployEffects:
     failed_before: the services that get an image whose last release has failed.
     sets_ports: it creates or adopts a service, or changes the ports of one.
     removes: it removes a service, network, config or secret.
+    is_unreachable: its cluster has not responded, so a risk may be missing.
     """
 
     rows: Sequence[str]
@@ -119,6 +120,7 @@ class DeployEffects:
     is_new: bool = False
     unusual_rows: Sequence[str] = ()
     removes: bool = False
+    is_unreachable: bool = False
 
     @property
     def is_blocked(self) -> bool:
@@ -177,6 +179,11 @@ class StackServer:
         plans = self._send("/v1/plan", request, {**body, "deployFollows": not self.options.is_dry_run}, list[PlanView])
         plan = next(plan for plan in plans if plan["key"] == f"stack/{name}")
         return _effects(plan, self._builds(request), are_built=False)
+
+    def final_plans(self, request: Sequence[FolderStack]) -> list[DeployEffects]:
+        """Plan stacks whose builds are done. Unlike `plan`, this awaits the search for data outside volumes."""
+        body = {**self._body(request), **_logins(request, self.options.login_for)}
+        return [_effects(plan, (), are_built=True) for plan in self._send("/v1/plan", request, body, list[PlanView])]
 
     def _builds(self, request: Sequence[FolderStack]) -> list[ServiceBuild]:
         """The services that the command builds between its plan and its deploys."""
@@ -373,6 +380,7 @@ def _effects(result: PlanView | ChangeView, builds: Sequence[ServiceBuild], *, a
         is_new=bool(services) and all(service["change"] == "created" for service in services),
         unusual_rows=_unusual_rows(plan, services),
         removes=any(part["change"] == "removed" for part in parts),
+        is_unreachable=plan["unreachable"],
     )
 
 
