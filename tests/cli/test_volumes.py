@@ -17,6 +17,7 @@ from tests.cli.shell import Shell
 DATA = VolumeView("shop_data", "managers", VolumeState.PINNED, "worker-1", "n1", ("shop_backup", "shop_db"))
 PLAN = VolumeChangeView("shop_data", "managers", "worker-2", steps=("a step",), notes=("a note",))
 LOSSY = replace(PLAN, losses=("a loss",))
+REFUSED = replace(LOSSY, consent="--accept-loss shop_data")
 
 
 def test_ls_lists_what_is_known_and_fails_for_an_unreachable_swarm(shell: Shell, front: FrontDouble) -> None:
@@ -65,14 +66,15 @@ def test_pin_names_the_loss_first(shell: Shell, front: FrontDouble) -> None:
     ("arguments", "change", "is_dry", "error"),
     [
         ("pin", PLAN, False, ""),
-        ("pin --dry-run", LOSSY, True, "needs --force"),
-        ("pin --dry-run --force", LOSSY, True, ""),
+        ("pin --dry-run", REFUSED, True, "needs `--accept-loss shop_data`"),
+        ("pin --dry-run --accept-loss shop_data", LOSSY, True, ""),
         ("rm", PLAN, True, "add --yes"),
-        ("rm", LOSSY, True, "use --force"),
+        ("rm", REFUSED, True, "add `--accept-loss shop_data`"),
         ("rm --dry-run", PLAN, True, ""),
-        ("rm --dry-run --force", LOSSY, True, ""),
+        ("rm --dry-run --accept-loss shop_data", LOSSY, True, ""),
         ("rm --yes", PLAN, False, ""),
-        ("rm --force", LOSSY, False, ""),
+        ("rm --force", PLAN, False, ""),
+        ("rm --accept-loss shop_data", LOSSY, False, ""),
         ("rm --yes", replace(PLAN, error="still in use"), False, "still in use"),
     ],
 )

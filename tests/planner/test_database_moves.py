@@ -6,7 +6,6 @@ import pytest
 
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.volumes.database_moves import database_moves
-from skep.planner.volumes.paths import path_changes
 from skep.planner.volumes.unmounts import lost_mounts
 
 HOME = "/var/lib/postgresql"
@@ -45,7 +44,7 @@ MYSQL = db("mysql:8.4", "/var/lib/mysql")
 def test_a_database_may_not_lose_sight_of_its_files(old: WorkloadSpec, new: WorkloadSpec, remedy: str) -> None:
     [move] = database_moves(old, new)
     assert move.remedy.endswith(remedy)
-    assert [change.risk.names for change in path_changes([old], [new])] == [("data",)]
+    assert [lost.risk.names for lost in lost_mounts(old, new)] == [("data",)]
 
 
 @pytest.mark.parametrize(

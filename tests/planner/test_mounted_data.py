@@ -7,7 +7,7 @@ import pytest
 from skep.model.spec import Mount, Restart, WorkloadSpec
 from skep.planner.volumes.checks import unpinned_data
 from skep.planner.volumes.sharing import shared_volumes
-from skep.planner.volumes.unmounts import lost_mounts, unmount_risk
+from skep.planner.volumes.unmounts import dropped_volumes, lost_mounts
 
 DATA = Mount("volume", "/data", "data")
 PGDATA = replace(DATA, target="/var/lib/postgresql/data")
@@ -25,7 +25,7 @@ WEB = WorkloadSpec("web", "web:1", 1, mounts=(DATA,))
         (DATA, (Mount("tmpfs", "/data"),), True),
         (DATA, (ON_HOST,), True),
         (ON_HOST, (DATA,), True),
-        (replace(DATA, read_only=True), (), True),
+        (replace(DATA, read_only=True), (), False),
         (DATA, (replace(DATA, target="/data/", read_only=True),), False),
         (replace(DATA, disposable=True), (), False),
         (replace(ON_HOST, read_only=True), (), False),
@@ -33,14 +33,28 @@ WEB = WorkloadSpec("web", "web:1", 1, mounts=(DATA,))
     ],
 )
 def test_a_mount_is_lost_unless_its_files_stay_in_place(before: Mount, after: tuple[Mount, ...], is_lost: bool) -> None:
-    assert lost_mounts(replace(WEB, mounts=(before,)), replace(WEB, mounts=after)) == ([before] if is_lost else [])
+    assert len([*lost_mounts(replace(WEB, mounts=(before,)), replace(WEB, mounts=after))]) == is_lost
+
+
+@pytest.mark.parametrize(
+    ("mount", "mounted", "is_dropped"),
+    [
+        (DATA, (), True),
+        (replace(DATA, read_only=True), (), True),
+        (DATA, ("data",), False),
+        (replace(DATA, disposable=True), (), False),
+        (ON_HOST, (), False),
+    ],
+)
+def test_a_volume_is_dropped_with_its_last_mount(mount: Mount, mounted: tuple[str, ...], is_dropped: bool) -> None:
+    assert len([*dropped_volumes([replace(WEB, mounts=(mount,))], mounted)]) == is_dropped
 
 
 def test_a_databases_volume_may_move_only_with_its_image() -> None:
     old = WorkloadSpec("db", "postgres:17", 1, mounts=(PGDATA,))
     moved = replace(old, mounts=(replace(DATA, target="/var/lib/postgresql"),))
-    assert lost_mounts(old, moved)
-    assert not lost_mounts(old, replace(moved, image="postgres:18"))
+    assert [*lost_mounts(old, moved)]
+    assert not [*lost_mounts(old, replace(moved, image="postgres:18"))]
 
 
 @pytest.mark.parametrize(
@@ -55,8 +69,9 @@ def test_a_databases_volume_may_move_only_with_its_image() -> None:
     ],
 )
 def test_no_mount_is_advised_with_which_postgres_does_not_start(image, env, lost, is_advised) -> None:
-    remedy = unmount_risk(WorkloadSpec("db", image, 1, env=env), lost).remedy
-    assert remedy.startswith("Keep the mount") is is_advised
+    new = WorkloadSpec("db", image, 1, env=env)
+    [unmount] = lost_mounts(replace(new, mounts=(lost,)), new)
+    assert unmount.risk.remedy.startswith("To keep the data") is is_advised
 
 
 OVERLAPPING = replace(WEB, updating=replace(WEB.updating, order="start-first"))

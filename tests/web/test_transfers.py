@@ -80,7 +80,7 @@ def test_a_volume_is_backed_up_moved_and_restored(page: Page, site: Site) -> Non
 
 def test_an_old_copy_is_named_until_it_is_saved(page: Page, site: Site) -> None:
     home, other = open_shop(site)
-    site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", force=True), other)
+    site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", accepted_losses=("shop_data",)), other)
     site.settle()
     site.open(page, SCREEN)
     expect(region(page, "Status")).to_contain_text(f"skep volume backup shop_data --node {home}")

@@ -30,5 +30,5 @@ def test_a_service_shows_the_volume_that_it_waits_for(page: Page, site: Site) ->
     assert_usable_in_all_looks(page)
 
     other = next(node.name for node in site.overview().nodes if node.id != home.id)
-    site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", force=True), other)
+    site.call(site.core.volumes.pin, VolumeRequest("shop_data", "ann", accepted_losses=("shop_data",)), other)
     expect(volumes.get_by_role("link")).to_have_text(["shop_data", other])

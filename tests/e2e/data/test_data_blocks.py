@@ -38,7 +38,7 @@ def test_the_machine_with_the_data_outlives_a_rollout_a_scale_in_and_a_drain(mak
     assert rollout.returncode == 1
     for told in (plan, rollout.stderr, skep.call("status").stdout):
         assert re.search(rf"machine {home.name} \(node \S+\) holds volume rows", told)
-        assert "skep volume rm rows --force" in told
+        assert "skep volume rm rows --accept-loss rows" in told
     eventually(workers, (2, {home}))
 
     skep.run("group", "scale", "workers", "1")  # without its data, the outdated machine would go first

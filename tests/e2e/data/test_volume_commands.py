@@ -34,7 +34,7 @@ def test_a_volume_is_pinned_given_up_and_deleted(swarm: World, tmp_path: Path) -
     assert "shop_data" in skep.call("stack", "describe", "shop").stdout.splitlines()[-1]
 
     assert (skep.call("volume", "rm", "shop_data", "--yes").returncode, copies()) == (1, [home])
-    skep.run("volume", "rm", "shop_data", "--force")
+    skep.run("volume", "rm", "shop_data", "--accept-loss", "shop_data")
     eventually(lambda: len(shop.tasks("running") - tasks), 1)
     assert (states(), len(copies()), home in copies()) == (["pinned"], 1, False)
 

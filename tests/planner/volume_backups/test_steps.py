@@ -582,7 +582,7 @@ STARTS = {
         {
             "step": "confirm",
             "error": "db waits for its data, because node b is down. To return to the old copy, without what it may "
-            "have written since, run `skep volume pin data a --force`",
+            "have written since, run `skep volume pin data a --accept-loss data`",
         },
     ),
     "a backup counts without the start": (

@@ -26,7 +26,7 @@ from tests.sim.seeds import batches
 
 WORKERS = Key.parse("group/workers")
 ONE_SEED = os.environ.get("SKEP_SIM_SEED", "")
-GIVE_UP = f"skep volume rm {VOLUME} --force"
+GIVE_UP = f"skep volume rm {VOLUME} --accept-loss {VOLUME}"
 
 
 async def deployed(shop: Database) -> Machine:

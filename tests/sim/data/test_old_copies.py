@@ -131,7 +131,7 @@ async def test_a_copy_with_a_running_container_is_not_saved(shop):
 async def test_a_forced_pin_leaves_an_unsaved_copy_and_a_move_does_not(shop):
     first, second = await shop.open()
     shop.is_restoring = True
-    await shop.core.volumes.pin(replace(ASKED, force=True), second.id)
+    await shop.core.volumes.pin(replace(ASKED, accepted_losses=(VOLUME,)), second.id)
     assert first.id in (await shop.problems(20))[UNSAVED].cause
     await shop.do(MOVE, node=first.id)
     await shop.restart()

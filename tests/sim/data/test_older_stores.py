@@ -17,7 +17,7 @@ from tests.sim.database import VOLUME
 from tests.sim.recovery.test_restored_backups import backup, either_copy, snapshot
 from tests.sim.stack_files import request
 
-FORCED = VolumeRequest(VOLUME, "ann", force=True)
+FORCED = VolumeRequest(VOLUME, "ann", accepted_losses=(VOLUME,))
 
 
 async def go_back(shop: Shop, store: MemoryStore) -> None:

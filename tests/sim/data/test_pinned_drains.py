@@ -27,14 +27,20 @@ async def test_a_refusal_says_that_a_pinned_service_would_wait(shop):
         await shop.core.nodes.drain(shop.node().id, "", Caller("ann"))
 
 
+@pytest.mark.guard
 @with_database
-async def test_a_refusal_says_that_a_service_without_its_constraint_would_start_empty(shop):
+async def test_a_service_without_its_constraint_starts_empty_only_by_its_name(shop):
     await shop.deploy_with_docker()
     await shop.deploy(adopt=True)
-    with pytest.raises(
-        RefusedError, match=rf"safely: shop_db: it would start empty elsewhere, .* \({VOLUME}\).* --move-data"
-    ):
-        await shop.core.nodes.drain(shop.node().id, "", Caller("ann"))
+    refusal = rf"shop_db: it would start empty elsewhere, .* \({VOLUME}\).*`--accept-loss shop_db`.* --move-data"
+    for force in (False, True):
+        with pytest.raises(RefusedError, match=refusal):
+            await shop.core.nodes.drain(shop.node().id, "", Caller("ann"), force=force)
+    with pytest.raises(RefusedError, match="use --force"):
+        await shop.core.nodes.drain(shop.node().id, "", Caller("ann", accepted_losses=("shop_db",)))
+    assert (
+        await shop.core.nodes.drain(shop.node().id, "", Caller("ann", accepted_losses=("shop_db",)), force=True)
+    ).changed
 
 
 @with_database

@@ -85,7 +85,7 @@ async def test_a_restore_does_not_choose_between_the_copies_of_a_volume_that_was
     await shop.sim.clock.sleep(40)
     shop.set_node(source, availability="active", labels=source.labels)
     for node in (source.host.name, *shop.runs_on()):
-        with pytest.raises(RefusedError, match="Choose one: `skep volume pin shop_data NODE --force`"):
+        with pytest.raises(RefusedError, match="Choose one: `skep volume pin shop_data NODE --accept-loss shop_data`"):
             await shop.start(RESTORE, node=node, force=True)
 
 
@@ -99,9 +99,11 @@ async def test_a_move_whose_target_dies_at_the_start_leaves_a_known_backup_and_a
     assert (await shop.result()).failed_step is TransferStep.START
     good = shop.core.transfers.records.of("managers", VOLUME).last_good
     assert [good and good.snapshot] == [one.id for one in shop.restic.repository.tagged()]
-    with pytest.raises(RefusedError, match=r"may be the last one.*use --force"):
+    with pytest.raises(RefusedError, match=r"may be the last one.*--accept-loss shop_data"):
         await shop.core.volumes.remove(VolumeRequest(VOLUME, "ann"), source.id)
-    assert (await shop.core.volumes.remove(VolumeRequest(VOLUME, "ann", force=True), source.id)).error == ""
+    assert (
+        await shop.core.volumes.remove(VolumeRequest(VOLUME, "ann", accepted_losses=(VOLUME,)), source.id)
+    ).error == ""
 
 
 @with_shop
@@ -205,7 +207,7 @@ def test_a_restore_does_not_wait_for_a_service_that_another_damaged_volume_keeps
         await shop.start(RESTORE, force=True)
         done = await shop.result(within_s=900)
         assert (done.state, done.outage_s, shop.runs_on()) == ("succeeded", 0, [])
-        await shop.core.volumes.pin(VolumeRequest(LOG, "ann", force=True))
+        await shop.core.volumes.pin(VolumeRequest(LOG, "ann", accepted_losses=(LOG,)))
         await shop.sim.until(lambda _: shop.runs_on() == [source.id], 10)
 
     with_shop(test)()

@@ -250,9 +250,9 @@ async def test_a_move_takes_every_row_along_and_leaves_an_old_copy(shop):
     await shop.start(MOVE, node=target.id)
     for volume in plan.volumes:
         with pytest.raises(RefusedError, match="the move of volume shop_data is running"):
-            await shop.core.volumes.remove(VolumeRequest(volume, "ann", force=True))
+            await shop.core.volumes.remove(VolumeRequest(volume, "ann", accepted_losses=(volume,)))
         with pytest.raises(RefusedError, match="the move of volume shop_data is running"):
-            await shop.core.volumes.pin(VolumeRequest(volume, "ann", force=True), target.id)
+            await shop.core.volumes.pin(VolumeRequest(volume, "ann", accepted_losses=(volume,)), target.id)
     assert (await shop.result()).state == (await shop.core.transfers.get("shop_log")).state == "succeeded"
     assert shop.runs_on() == shop.labelled() == shop.labelled("shop_log") == [target.id]
     assert (shop.content(target).rows, shop.content(target, "shop_log").rows) == (tuple(shop.rows), ("entry",))
@@ -573,10 +573,10 @@ async def test_no_service_starts_on_a_half_restored_copy(shop):
     assert f"--at {done.saved_snapshot[:8]} --yes" in (await view(shop)).damage
     with pytest.raises(RefusedError, match="incomplete"):
         await shop.start(BACKUP)
-    with pytest.raises(RefusedError, match="use --force"):
+    with pytest.raises(RefusedError, match="--accept-loss shop_data"):
         await shop.core.volumes.pin(ASKED)
     shop.restic.put(source.host, VOLUME, Content(tuple(shop.rows)))
-    await shop.core.volumes.pin(replace(ASKED, force=True))
+    await shop.core.volumes.pin(replace(ASKED, accepted_losses=(VOLUME,)))
     await shop.sim.until(lambda _: shop.runs_on() == [source.id], 10)
 
 

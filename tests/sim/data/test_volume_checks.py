@@ -157,7 +157,7 @@ def test_constraints_that_exclude_the_data_are_refused(by_docker):
         shop.db["deploy"] = {"placement": {"constraints": ["node.role==manager"]}}
         text = await refusal(shop, adopt=True)
         assert f"volume {VOLUME} is on node {shop.runs_on()[0]}, which does not meet node.role==manager" in text
-        assert f"skep volume pin {VOLUME} NODE --force" in text
+        assert f"skep volume pin {VOLUME} NODE --accept-loss {VOLUME}" in text
 
     with_database(test)()
 
@@ -235,7 +235,7 @@ async def test_the_plan_names_a_volume_that_a_service_leaves(shop):
     await shop.deploy()
     shop.file["volumes"]["data"] = {"name": "fresh"}
     plan = await shop.deploy(losses=(VOLUME,))
-    assert f"shop_db no longer mounts volume {VOLUME}, whose data stays on its node" in plan.notes
+    assert f"shop_db would no longer have the data of volume {VOLUME}" in "".join(plan.notes)
 
 
 @with_database

@@ -13,7 +13,7 @@ from tests.fakes.swarm import SimNode
 from tests.sim.database import VOLUME, Database, with_database
 
 ASKED = VolumeRequest(VOLUME, "ann", why="a test")
-FORCED = replace(ASKED, force=True)
+FORCED = replace(ASKED, accepted_losses=(VOLUME, "shop_logs"))
 
 
 async def listed(shop: Database) -> dict[str, tuple[str, str, tuple[str, ...]]]:
@@ -215,7 +215,7 @@ async def test_leaving_data_behind_needs_force_and_moves_the_linked_volumes(shop
     old, new = shop.node().host.name, other(shop, shop.node())
     first = f"shop_db will run on an empty volume {VOLUME} on node {new.host.name}, without the data on {old}"
     with pytest.raises(
-        RefusedError, match=f"^{first}. Its group may then destroy that machine.*; .*shop_logs.*--force"
+        RefusedError, match=f"^{first}. Its group may then destroy that machine.*; .*shop_logs.*--accept-loss shop_logs"
     ):
         await shop.core.volumes.pin(ASKED, new.host.name)
     assert f"pin volume shop_logs to node {new.host.name} instead of {old}" in (await pin(shop, FORCED, new)).steps
@@ -224,7 +224,7 @@ async def test_leaving_data_behind_needs_force_and_moves_the_linked_volumes(shop
 
 
 @pytest.mark.parametrize("has_left", [False, True])
-def test_a_service_whose_node_is_gone_starts_empty_only_by_force(has_left):
+def test_a_service_whose_node_is_gone_starts_empty_only_by_its_name(has_left):
     async def test(shop):
         await shop.deploy()
         old, new = shop.node(), other(shop, shop.node())
@@ -279,7 +279,7 @@ def test_either_copy_of_a_service_that_has_strayed_can_be_chosen(returns):
         assert (member.life, "without the data" in member.detail) == ("degraded", True)
         chosen = old if returns else shop.node()
         for node in ("", chosen.host.name):
-            with pytest.raises(RefusedError, match="--force"):
+            with pytest.raises(RefusedError, match="--accept-loss shop_data"):
                 await shop.core.volumes.pin(ASKED, node)
         with pytest.raises(RefusedError, match="Choose one"):
             await shop.core.volumes.remove(FORCED)
@@ -330,12 +330,16 @@ async def test_the_removal_says_how_to_delete_what_it_cannot_reach(shop):
     assert (shop.copies(), shop.labelled(), await listed(shop)) == ([node.host.name], [], {})
 
 
+@pytest.mark.guard
 @with_database
 async def test_a_volume_in_use_is_removed_only_by_force_and_starts_anew_elsewhere(shop):
     await shop.deploy()
     new = other(shop, shop.node()).host.name
-    with pytest.raises(RefusedError, match=r"^shop_db would lose all data"):
-        await shop.core.volumes.remove(ASKED)
+    for request in (ASKED, replace(ASKED, force=True), replace(ASKED, accepted_losses=("other",))):
+        with pytest.raises(RefusedError, match=r"^shop_db will lose all data.*`--accept-loss shop_data`"):
+            await shop.core.volumes.remove(request)
+        with pytest.raises(RefusedError, match=r"^shop_db will run on an empty.*`--accept-loss shop_data`"):
+            await shop.core.volumes.pin(request, new)
     await shop.core.volumes.remove(FORCED)
     assert await shop.problems(90) == {}
     assert (shop.runs_on(), shop.labelled(), shop.copies(), shop.pins()) == ([new], [new], [new], (VOLUME,))
@@ -347,7 +351,10 @@ async def test_a_removal_leaves_no_service_without_a_node_or_its_other_volumes(s
     shop.db["volumes"].append("logs:/logs")
     await shop.deploy()
     home, spare = shop.runs_on(), other(shop, shop.node())
-    with pytest.raises(RefusedError, match=f"shop_logs would stay behind.* {spare.host.name} --force"):
+    with pytest.raises(
+        RefusedError,
+        match=f"shop_logs would stay behind.* {spare.host.name} --accept-loss shop_data --accept-loss shop_logs",
+    ):
         await shop.core.volumes.remove(FORCED)
     shop.set_node(spare, availability="pause")
     with pytest.raises(RefusedError, match="no other node"):

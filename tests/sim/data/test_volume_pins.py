@@ -53,7 +53,7 @@ async def test_the_service_waits_for_a_node_that_is_down(shop):
     assert problem.attention is Attention.NEEDS_YOU
     assert problem.cause == f"waits for volume {VOLUME} on node {node.host.name}, which is down"
     [spare] = (worker.host.name for worker in shop.workers)
-    assert problem.advice.endswith(f"`skep volume pin {VOLUME} {spare} --force`.")
+    assert problem.advice.endswith(f"`skep volume pin {VOLUME} {spare} --accept-loss {VOLUME}`.")
     assert shop.runs_on() == []
     node.host.boot()
     assert await shop.problems(90) == {}

@@ -1,6 +1,7 @@
 """The rows of the risks that block a change, in the order of `RiskKind`. Each has the name of its kind."""
 
 import json
+import shutil
 from pathlib import Path
 
 from skep.model.docker.engine import Volume
@@ -9,14 +10,31 @@ from tests.sim import controller, own_hosts
 from tests.sim.guards import roads
 from tests.sim.guards.checks import agreed, needs_its_name, passes, refused
 from tests.sim.guards.roads import Road
-from tests.sim.guards.site import Site
+from tests.sim.guards.site import Policy, Site
 
 DATABASE = "/app/db.sqlite3"
 
 
-def volume_replaced(site: Site, road: Road) -> None:
-    site.web["volumes"] = ["files:/uploads"]
-    needs_its_name(site, road, f"{site.name}_uploads", "_files (would start empty|at /uploads, and no longer the data)")
+def mount_lost(site: Site, road: Road) -> None:
+    site.web["volumes"] = ["uploads:/upolads"]
+    needs_its_name(site, road, f"{site.name}_uploads", "no longer have the data .* but only at /upolads")
+
+
+def volume_dropped(site: Site, road: Road) -> None:
+    """The only service of a volume leaves the file. Docker's way removes it only with `--prune`."""
+    del site.file["services"]["web"]
+    prune = ["--prune"] if road in (roads.STACK_DEPLOY, roads.API) else []
+    volume = f"{site.name}_uploads"
+    told = refused(site, road, f"no service would mount volume {volume}.*--accept-loss {volume}`", *prune)
+    prune += ["--prune"] if road is roads.PUSH and "--prune --accept-loss" in told else []
+    passes(site, road, *prune, f"--accept-loss {volume}")
+    assert not site.swarm.services.find(f"{site.name}_web")
+
+
+def stack_renamed(site: Site, road: Road) -> None:
+    shutil.rmtree("stacks/shop")
+    site.name = "store"
+    refused(site, road, "store_uploads would start empty.*`name: shop_uploads`")
 
 
 def volume_maybe_moved(site: Site, road: Road) -> None:
@@ -25,17 +43,6 @@ def volume_maybe_moved(site: Site, road: Road) -> None:
     site.name = "store"
     site.file["services"] = {"web": {"image": "web:1", "volumes": ["uploads:/uploads"]}}
     refused(site, road, "store_uploads would start empty")
-
-
-def backed_up_volume_dropped(site: Site, road: Road) -> None:
-    del site.file["services"]["web"]
-    site.file["services"]["app"] = {"image": "web:1", "volumes": ["files:/files"]}
-    needs_its_name(site, road, f"{site.name}_uploads", f"{site.name}_files would start empty")
-
-
-def path_changed(site: Site, road: Road) -> None:
-    site.db["volumes"] = []
-    needs_its_name(site, road, site.data, "no longer have the data")
 
 
 def compose_path_left(site: Site, road: Road) -> None:
@@ -95,7 +102,10 @@ def files_unseen(site: Site, road: Road) -> None:
     for host in site.admin.engines:
         probes.hosts[host.name].error = "bind mounts are forbidden"
         probes.files.broken.add(host.name)
-    _ends_container(site, road, "could not search")
+    site.web["image"] = "web:3"
+    assert "--accept-loss" not in refused(site, road, "could not search.*Try again", *agreed(road))
+    if road not in roads.TRANSFERS and site.policy is Policy.WRITTEN:
+        passes(site, road, "--accept-loss shop_web")
 
 
 def fill_undecided(site: Site, road: Road) -> None:
@@ -188,8 +198,9 @@ def compose_rules(site: Site, road: Road) -> None:
     settings = site.file.setdefault("x-skep", {})
     settings["compose"] = True
     if road is roads.API:
-        assert site.deploy("--accept-loss shop").has_succeeded
+        assert site.deploy().has_succeeded  # no value changes
         del settings["compose"]
+    site.web["environment"] = {"PASSWORD": "other"}
     needs_its_name(site, road, site.name, "x-skep.compose can change")
 
 

@@ -179,6 +179,7 @@ OTHER_COMMANDS = {
     ),
     "workload rollback": "It is judged like `stack rollback`, for one workload.",
     **dict.fromkeys(("drain", "maintain"), "It ends a node's containers, and moves data only by `volume move`."),
+    **dict.fromkeys(("volume pin", "volume rm"), "It copies no data. `data/test_volume_commands.py` tries its losses."),
 }
 """The commands with `--accept-loss` that have no column, and why."""
 

@@ -28,10 +28,10 @@ TABLE = """
                           |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  stack rollback
                           |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  stack rm
                           |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  |  group destroy
-volume_replaced           a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  #  s  r  x  x
+mount_lost                a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  #  s  r  x  x
+volume_dropped            a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  w  w  r  x  x
+stack_renamed             a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  o  b  b  o  o  o  x  x
 volume_maybe_moved        a  a  a  a  n  n  a  a  a  a  f  I  #  #  o  o  b  b  o  o  o  x  x
-backed_up_volume_dropped  a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  b  b  w  w  r  x  x
-path_changed              a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  #  s  r  x  x
 compose_path_left         a  a  a  a  a  R  a  a  a  a  f  #  #  #  #  A  #  #  w  w  r  x  x
 database_version          #  u  #  #  #  #  c  i  i  t  f  #  #  #  #  #  #  #  #  s  r  x  x
 database_login            a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  #  s  r  x  x
@@ -98,11 +98,11 @@ REASONS = {
     # Another place has the guard.
     "f": "A fill is a step of a deploy, so the deploy's column has this guard.",
     "H": "An install sends machines.yaml as `skep apply` does. On this site, stand-ins take that request.",
-    "M": "A deploy that drops a mount is judged by `path_changed` and `volume_replaced`.",
+    "M": "A deploy that drops a mount is judged by `mount_lost`.",
     "Q": "A move overwrites only an unused copy, and saves that first: see `replaced_data_saved`.",
     "Y": "Only its own restores run on a new Swarm, and a repetition follows them: `installation/test_rebuild.py`.",
     # The road lacks the facts.
-    "o": "The request has no folder, so it cannot tell that the files of another stack have errors.",
+    "o": "The request has no folder, so it cannot tell what has become of the files of another stack.",
     "w": "A workload has no stack file, and so no jobs, no rules of Compose, no stack's policy and no other services.",
     "S": "The request has no source code. The return of a failed image gets a warning.",
     # The manual says that the road goes on.

@@ -93,11 +93,12 @@ class Roads:
         pattern = r"`skep stack deploy -c (\S+) (\S+) --resolve-image (\w+) --wait ([^`]+)`"
         [(*command, flags)] = {*re.findall(pattern, blocked.told)}
         with redirect_stdout(StringIO()) as output:
-            self._deploy(*command, losses_in(flags))
+            self._deploy(*command, losses_in(flags), prune="--prune" in flags)
         return output.getvalue()
 
-    def _deploy(self, path: str, name: str, resolve: Any, losses: Sequence[str]) -> None:
-        file = read_stack([str(self.laptop.folder.path / path)], StackFlags(name, resolve_image=resolve))
+    def _deploy(self, path: str, name: str, resolve: Any, losses: Sequence[str], *, prune: bool = False) -> None:
+        flags = StackFlags(name, prune=prune, resolve_image=resolve)
+        file = read_stack([str(self.laptop.folder.path / path)], flags)
         apply_files(self.laptop, {"files": [file], "acceptLoss": losses}, False, False, None, "", True, 300, "table")
 
     async def _push(self) -> Result:
@@ -108,7 +109,10 @@ class Roads:
             folder_files(self.laptop.folder, self.laptop.secrets), self.laptop.folder.marker.name
         )
         stacks = {
-            one.spec.name: CommitStack(one.file, one.spec, one.mark, first_faults=one.first_faults) for one in read
+            one.spec.name: CommitStack(
+                one.file, one.spec, one.mark, first_faults=one.first_faults, disabled=one.stack.disabled
+            )
+            for one in read
         }
         defaults = self.laptop.folder.marker.defaults
         site.git.commits[commit] = replace(

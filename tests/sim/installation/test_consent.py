@@ -24,6 +24,7 @@ from skep.planner.volumes.database_logins import ACCEPTED
 from tests.sim.installation.roads import Result, Roads, Stacks, losses_in
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_risks import DATA, ON_16, ON_17, PGDATA, RENAMED, stack
+from tests.sim.source.followed import BAD
 
 ROADS = ("install", "deploy", "push", "stack deploy", "api")
 KINDS = ("added", "by hand", "upgraded")
@@ -66,18 +67,14 @@ class Loss:
 
 
 LOSSES = {
-    RiskKind.VOLUME_REPLACED: Loss(DATA, RENAMED, "shop_data", "shop_files would start empty"),
-    RiskKind.BACKED_UP_VOLUME_DROPPED: Loss(
-        DATA, stack("files:/files", service="app"), "shop_data", "shop_files would start empty"
-    ),
-    RiskKind.PATH_CHANGED: Loss(ON_16, stack("", "postgres:16"), "shop_data", "no longer have the data"),
+    RiskKind.MOUNT_LOST: Loss(DATA, RENAMED, "shop_data", "no longer have the data"),
+    RiskKind.VOLUME_DROPPED: Loss(stack("data:/data:ro"), stack(), "shop_data", "no service would mount"),
     RiskKind.DATABASE_VERSION: Loss(ON_16, ON_17, "shop_data", "17 cannot read the files of 16"),
     RiskKind.DATABASE_LOGIN: Loss(with_password("old-one"), with_password("new-one"), "shop_web", "ALTER USER"),
     RiskKind.FILES_LOST: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "db.sqlite3", give_database),
-    RiskKind.FILES_UNSEEN: Loss(guarded("web:1"), guarded("web:2"), "shop_web", "could not search", break_searches),
     RiskKind.SECOND_WRITER: Loss(ON_16, postgres(deploy={"replicas": 2}), "shop_web", "destroys the database"),
     RiskKind.BROKER_RENAMED: Loss(stack(QUEUES), stack(QUEUES, hostname="mq"), "shop_web", 'hostname: "skep-broker"'),
-    RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}), "shop", "x-skep.compose can change"),
+    RiskKind.COMPOSE_RULES: Loss(stack(), stack(top={"compose": None}, user="1"), "shop", "x-skep.compose can change"),
 }
 
 
@@ -169,6 +166,36 @@ def test_no_consent_is_stored(roads: Roads) -> None:
     roads.start(Road.INSTALL, with_password("first"))
     assert roads.send(Road.INSTALL, with_password("second"), ["shop_web"]).has_succeeded
     assert not roads.send(Road.INSTALL, with_password("third")).has_succeeded
+
+
+def test_a_failed_search_offers_no_loss_and_more_replicas_need_none(roads: Roads) -> None:
+    roads.start(Road.INSTALL, guarded("web:1"))
+    break_searches(roads)
+    assert roads.send(Road.INSTALL, stack("", "web:1", deploy={"replicas": 2})).has_succeeded
+    blocked = roads.send(Road.INSTALL, guarded("web:2"))
+    assert not blocked.has_succeeded and "Try again" in blocked.told and not losses_in(blocked.told)
+    assert roads.send(Road.INSTALL, guarded("web:2"), ["shop_web"]).has_succeeded
+
+
+def test_the_rules_of_compose_need_no_consent_if_no_value_changes(roads: Roads) -> None:
+    roads.start(Road.INSTALL, with_password("same"))
+    roads.start(Road.INSTALL, of_kind("added", with_password("same")))
+
+
+@pytest.mark.guard
+def test_a_name_without_a_risk_is_refused_unless_the_deploy_is_repeated(roads: Roads) -> None:
+    roads.start(Road.INSTALL, DATA)
+    refused = roads.send(Road.INSTALL, RENAMED, ["shop_data", "nonsense"])
+    assert "`--accept-loss nonsense` matches no risk" in refused.told
+    assert (refused.has_succeeded, generation(roads)) == (False, 1)
+    for _ in range(2):
+        assert roads.send(Road.INSTALL, RENAMED, ["shop_data"]).has_succeeded
+    assert "matches no risk" in roads.send(Road.INSTALL, stack("files:/data", "web:2"), ["shop_data"]).told
+
+    failing = stack("data:/data", BAD)
+    for _ in range(2):
+        failed = roads.send(Road.INSTALL, failing, ["shop_files"])
+        assert not failed.has_succeeded and "matches no risk" not in failed.told
 
 
 def test_a_database_is_scaled_up_only_with_its_name(roads: Roads) -> None:

@@ -438,7 +438,7 @@ def test_the_plan_warns_of_a_renamed_folder_or_key(laptop: Laptop) -> None:
     assert "would start empty" not in laptop.plan()
     laptop.install()
     write("shop", "files")
-    assert "would no longer be used. Add `name: shop_data` to volume files of stack shop" in laptop.plan()
+    assert "To keep the data, add `name: shop_data` to volume files of stack shop" in laptop.plan()
     write("shop", "data")
     write("store", "data")
     assert "would start empty" not in laptop.plan()

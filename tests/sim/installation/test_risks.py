@@ -54,7 +54,7 @@ class Edit:
     before: Stacks
     after: Stacks
     outcomes: str = "blocks blocks blocks"
-    risk: str = "would start empty"
+    risk: str = "would no longer have the data of volume shop_data"
 
 
 DATA = stack("data:/data")
@@ -64,6 +64,8 @@ ON_17 = stack(PGDATA, "postgres:17")
 AT_PARENT = stack("data:/var/lib/postgresql", "postgres:16")
 UNREADABLE = "PostgreSQL 17 cannot read the files of 16"
 PASSES = "passes passes passes"
+EMPTY = "would start empty"
+ON_HOST = stack("/srv/data:/data", top=UNSAVED)
 
 MATRIX = {
     "failure with data": Edit(with_domain("web:1"), with_domain(BAD), "stays stays stays"),
@@ -71,13 +73,19 @@ MATRIX = {
     "anonymous files": Edit(stack("data:/data", WITH_FILES), DATA, risk="loses the files in /files"),
     "database's parent": Edit(ON_16, AT_PARENT, risk="no longer find its database in volume shop_data"),
     "key": Edit(DATA, RENAMED),
-    "backed-up folder": Edit(stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP)),
+    "backed-up folder": Edit(
+        stack("data:/data", top=BACKED_UP), stack("data:/data", name="store", top=BACKED_UP), risk=EMPTY
+    ),
     "path": Edit(stack("./a:/data", top=COMPOSE), stack("./b:/data", top=COMPOSE), risk="shop_path.a"),
-    "target": Edit(DATA, stack("data:/dta"), "warns warns warns", "shop_data at /data, but only at /dta"),
+    "target": Edit(DATA, stack("data:/dta"), risk="shop_data at /data, but only at /dta"),
 }
 VARIANTS = {
-    "folder": Edit(DATA, stack("data:/data", name="store")),
-    "unmounted": Edit(DATA, stack(), "warns warns warns", "no longer have the files of volume shop_data"),
+    "folder": Edit(DATA, stack("data:/data", name="store"), risk=EMPTY),
+    "unmounted": Edit(DATA, stack()),
+    "unmounted, unsaved": Edit(DATA, stack(**{"x-skep": {"unsaved": ["/data"]}}), PASSES),
+    "last reader": Edit(stack("data:/data:ro"), stack(), risk="no service would mount volume shop_data"),
+    "host folder": Edit(ON_HOST, stack("data:/data", top=UNSAVED), risk="/srv/data at /data, but volume shop_data"),
+    "another volume": Edit(DATA, stack(volumes=["data:/data", "files:/files"]), PASSES),
     "unmounted, never used": Edit(stack("data:/data", deploy={"replicas": 0}), stack(), PASSES, "no longer have"),
     "database elsewhere": Edit(ON_16, stack("data:/data", "postgres:16"), risk="no longer find its database"),
     "database put back": Edit(AT_PARENT, ON_16, PASSES, "no longer"),
@@ -90,9 +98,7 @@ VARIANTS = {
     "disposable": Edit(stack("cache:/data"), RENAMED, PASSES),
     "never used": Edit(stack("data:/data", deploy={"replicas": 0}), RENAMED, PASSES),
     "copied folder": Edit(DATA, {**DATA, **stack("data:/data", name="store")}, PASSES),
-    "unrelated": Edit(
-        stack("data:/data", top=UNSAVED), stack("files:/files", service="app", top=UNSAVED), "warns warns warns"
-    ),
+    "unrelated": Edit(DATA, stack("files:/files", service="app"), "blocks blocks passes", "would mount volume"),
     "cache": Edit(stack("", WITH_FILES), stack(), PASSES, "loses the files"),
 }
 EDITS = MATRIX | VARIANTS
@@ -219,7 +225,7 @@ def test_a_switch_to_a_volume_that_exists_needs_the_name_of_the_live_one(roads: 
     node.host.volumes["shop_files"] = Volume("shop_files", {}, 0.0)
     blocked = roads.send(road, RENAMED)
     assert not blocked.has_succeeded
-    assert "would use volume shop_files at /data, and no longer the data in volume shop_data" in blocked.told
+    assert "no longer have the data of volume shop_data at /data, but volume shop_files" in blocked.told
     assert losses_in(blocked.told) == ["shop_data"]
     roads.accept(blocked, road, RENAMED)
     assert roads.send(road, RENAMED).has_succeeded
@@ -240,8 +246,25 @@ def test_a_new_volume_elsewhere_does_not_hide_a_switch(roads: Roads) -> None:
 @pytest.mark.slow
 def test_a_service_cannot_leave_the_file_and_return_on_an_empty_volume(roads: Roads) -> None:
     roads.start(Road.INSTALL, DATA)
-    roads.start(Road.INSTALL, stack(service="app"))
-    assert "blocked, because shop_files would start empty" in roads.send(Road.INSTALL, RENAMED).told
+    assert roads.send(Road.BY_HAND, stack(service="app")).has_succeeded
+    assert "no longer have the data of volume shop_data" in roads.send(Road.INSTALL, RENAMED).told
+
+
+@pytest.mark.slow
+def test_a_host_folder_may_become_a_volume_that_exists(roads: Roads) -> None:
+    roads.start(Road.INSTALL, ON_HOST)
+    [node] = roads.site.swarm.nodes.values()
+    node.host.volumes["shop_data"] = Volume("shop_data", {}, 0.0)
+    roads.start(Road.INSTALL, stack("data:/data", top=UNSAVED))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("road", ROADS[:2])
+def test_a_dropped_volume_blocks_no_other_stack(roads: Roads, road: Road) -> None:
+    roads.start(road, {**stack("data:/data", top=BACKED_UP), **stack(name="wiki")})
+    blocked = roads.send(road, {**stack(top=BACKED_UP), **stack("files:/files", "web:2", name="wiki")})
+    assert losses_in(blocked.told) == ["shop_data"] and "wiki_files" not in blocked.told
+    assert roads.site.images()["wiki_web"] == "web:2"
 
 
 def test_a_renamed_stack_hears_of_its_data_before_its_clashes(roads: Roads) -> None:

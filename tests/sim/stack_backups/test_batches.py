@@ -169,7 +169,7 @@ def test_a_forgotten_batch_on_a_silent_node_holds_each_of_its_volumes() -> None:
         await app.sim.clock.sleep(40)
         for volume in app.volumes:
             with pytest.raises(RefusedError, match=f"{name}.* may still write"):
-                await app.core.volumes.pin(VolumeRequest(volume, "ann", force=True))
+                await app.core.volumes.pin(VolumeRequest(volume, "ann", accepted_losses=(volume,)))
 
     run_five(test)
 

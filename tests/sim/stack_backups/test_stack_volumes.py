@@ -323,7 +323,7 @@ def test_an_older_store_learns_of_a_load_in_place(take):
 @pytest.mark.guard
 @with_app
 async def test_a_reservation_keeps_commands_from_its_volumes_and_nodes(app):
-    shop, forced = app.shop, VolumeRequest(DATA, "ann", force=True)
+    shop, forced = app.shop, VolumeRequest(DATA, "ann", accepted_losses=(DATA,))
     reservation = Reservation("managers", "shop", "drill", (DATA,), (app.db.host.node_id,))
     await shop.start(BACKUP)
     with pytest.raises(RefusedError, match="skep volume wait shop_data"):

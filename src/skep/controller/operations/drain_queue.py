@@ -70,7 +70,8 @@ Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
 def refuse_harm(node: Node, effects: Sequence[DrainEffectView], drain: Drain) -> None:
     """Raise RefusedError if a drain with these effects needs --accept-loss or --force."""
     if losses(effects):
-        raise RefusedError(f"cannot drain node {node.hostname}. {losses(effects)}")
+        move = ". To move its volumes first, use --move-data" if any(one.pinned for one in effects) else ""
+        raise RefusedError(f"cannot drain node {node.hostname}. {losses(effects)}{move}")
     effects = _unaccepted(effects, drain)
     if harm(effects) and not drain.force:
         move = "To move its data first, use --move-data. " if any(effect.pinned for effect in effects) else ""

@@ -6,6 +6,7 @@ from skep.cli.install.stacks.server import StackServer
 from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import plain
 from skep.model import suggest
+from skep.model.remarks import Severity
 from skep.planner.stacks.delivery import Verdict
 
 
@@ -27,6 +28,6 @@ def require_risks(server: StackServer, found: Comparison) -> None:
         return
     matched = {name for plan in plans for remark in plan.remarks for name in remark.accepted}
     if needless := [name for name in options.losses if name not in {*matched, *options.spent_losses}]:
-        blocks = (remark.full_text for plan in plans for remark in plan.remarks if remark.consent)
+        blocks = (remark.full_text for plan in plans for remark in plan.remarks if remark.severity is Severity.BLOCKED)
         cause = f"no stack was deployed, because `{suggest.accept_loss(*needless)}` matches no risk. Remove it"
         raise CommandError("\n".join(map(plain, (cause, *blocks))))
