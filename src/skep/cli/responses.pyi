@@ -431,7 +431,8 @@ class DrainEffectView(TypedDict):
     `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
     marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
     `pinned` says that a drain with `moveData` would take some of them along. `losesFiles`: the service would lose data
-    outside its volumes, and `acceptLoss` lacks its name. `force` does not accept that."""
+    outside its volumes, or start without its `volumes`, and `acceptLoss` lacks its name. `force` does not accept that.
+    `isUnseen`: skep only could not search it for such data, so the request should be repeated."""
 
     service: str
     replicas: int
@@ -442,6 +443,7 @@ class DrainEffectView(TypedDict):
     volumes: list[str]
     pinned: bool
     losesFiles: bool
+    isUnseen: bool
 
 class DrainMove(TypedDict):
     """A move of `volumes` to the node `target` before a drain. It `stops` services for at most `stopSeconds`."""
@@ -883,7 +885,7 @@ class NodeOutage(TypedDict):
 
     `isBrief`: it ends once a replacement runs elsewhere. That needs no force, nor does a wait for a pinned volume.
     `leavesData`: the service would start without its data on another node. No scheduled round accepts that.
-    `losesFiles`: it would lose data outside its volumes. Only `acceptLoss` accepts that."""
+    `losesFiles`, `isUnseen`: as in the effects of a drain. Only `acceptLoss` accepts that."""
 
     service: str
     detail: str
@@ -891,6 +893,7 @@ class NodeOutage(TypedDict):
     leavesData: bool
     losesFiles: bool
     isBrief: bool
+    isUnseen: bool
 
 NodeProgress: TypeAlias = Literal["pending", "begun", "done", "skipped"]
 
@@ -1206,13 +1209,15 @@ class Remark(TypedDict):
     """A line of a plan. A routine note only describes the usual course of a release, so a short plan omits it.
 
     losses: the volumes or services that a request must name in `acceptLoss`, to end this block.
-    consent: the sentence that says how to do that with a command. Of several blocks, only the last has it."""
+    consent: the sentence that says how to do that with a command. Of several blocks, only the last has it.
+    accepted: the names in the request's `acceptLoss` that concern this risk."""
 
     text: str
     severity: Severity
     isRoutine: bool
     losses: list[str]
     consent: str
+    accepted: list[str]
 
 class Remedy(TypedDict):
     """An advised change for programs: `action` is rollback, retry, resume, start or activate.
@@ -2066,7 +2071,8 @@ class VolumeChangeView(TypedDict):
 
     node: the node that the volume is pinned to afterwards, if any.
     steps: a sentence for each change. Empty if there is nothing to change.
-    losses: the consequences that need `force`, the worst first.
+    losses: the consequences that need a consent, the worst first.
+    consent: the flags that the request lacks for these, such as `--accept-loss shop_data`. Empty if it lacks none.
     error: why the data is still on its node, although skep tried to delete it."""
 
     volume: str
@@ -2076,6 +2082,7 @@ class VolumeChangeView(TypedDict):
     losses: list[str]
     notes: list[str]
     error: str
+    consent: str
 
 class VolumeHistoryView(TypedDict):
     """The kept transfers and the snapshots of a volume, newest first.

@@ -43,11 +43,11 @@ from skep.planner.stack_backups.graphs import (
     job_name,
 )
 from skep.planner.stack_backups.observation import StackObservation
-from skep.planner.stack_backups.other_stacks import sharing_refusals
 from skep.planner.stack_backups.reports import describe_step, saved_dumps_note
 from skep.planner.volume_backups import transitions
 from skep.planner.volume_backups.marks import WENT_BACK
 from skep.planner.volume_backups.reports import undo_commands
+from skep.planner.volume_backups.routes import why_taken
 from skep.planner.volume_backups.transitions import END_S, LOCKED_S, RETRY_S, STALL_S, WAIT_S, Wait
 from skep.planner.volumes.mounting_services import mounting_services
 
@@ -536,7 +536,7 @@ def _before_volume_transfer(stored: StoredStackTransfer, step: StoredStep, facts
     if refusal and isinstance(refusal.outcome, JobFailure):
         return _step_failed(stored, step, refusal.outcome.message, facts)
     users = mounting_services((), observed.data.services) if transfer.source_stack else ()
-    if shared := [*sharing_refusals(transfer.stack, stored.items_by_volume, users)]:
+    if shared := [why for volume in stored.items_by_volume if (why := why_taken(volume, transfer.stack, users))]:
         return _step_failed(stored, step, "; ".join(shared), facts)
     # The files that one version of a database has made from a dump may not suit another version.
     items = stored.items_by_volume

@@ -80,16 +80,14 @@ def _require_known(request: VolumesRequest, survey: VolumeSurvey) -> None:
         raise NotFoundError(f"skep keeps no volume named {volume}{advice}")
 
 
-def _why_taken(request: VolumesRequest, volume: str, users: Iterable[MountingService]) -> str:
-    """Why a volume cannot get the data of another volume or stack, or "". Only the request's stack may mount it."""
-    if not (request.original or request.source_stack):
-        return ""
-    mounting = (user for user in users if volume in user.volumes)
-    if not (others := {user.name for user in mounting if not request.stack or user.stack != request.stack}):
+def why_taken(volume: str, stack: str, users: Iterable[MountingService]) -> str:
+    """Why a volume cannot get the data of another volume or stack, or "". Only its own `stack` may mount it."""
+    others = {user.name for user in users if volume in user.volumes and not (stack and user.stack == stack)}
+    if not others:
         return ""
     advice = "Choose another name for --as"
-    if request.stack:
-        advice = f"Give stack {request.stack} a volume of its own, without `name` or `external`, and deploy it"
+    if stack:
+        advice = f"Give stack {stack} a volume of its own, without `name` or `external`, and deploy it"
     return f"the restore would replace the live data of {listing(sorted(others))}, in volume {volume}. {advice}"
 
 
@@ -276,11 +274,12 @@ def _target_refusals(
         yield from (why for volume in members for why in _source_refusals(survey, volume))
         yield from _move_refusals(survey, members, node)
     else:
-        users = mounting_services(survey.specs, survey.data.services)
+        is_foreign = request.original or request.source_stack
+        users = mounting_services(survey.specs, survey.data.services) if is_foreign else []
         for volume in members:
             if why := _why_unpinnable(survey.specs, volume):
                 yield f"skep cannot restore into volume {volume}: {why}"
-            yield from filter(None, [_why_no_single_copy(survey, volume), _why_taken(request, volume, users)])
+            yield from filter(None, [_why_no_single_copy(survey, volume), why_taken(volume, request.stack, users)])
     if request.stack:
         yield from _left_behind(request.stack, survey, [name for name in group if name not in members], node)
     if why := why_closed(node):
@@ -395,7 +394,7 @@ def on_engines(
     volume = item.volume
     if request.kind is TransferKind.MOVE:
         raise RefusedError("only a Swarm's volumes can move. On plain Engines, back up and restore")
-    if why := _why_taken(request, volume, mounting_services(specs)):
+    if request.original and (why := why_taken(volume, "", mounting_services(specs))):
         raise RefusedError(why)
     engine = _engine_for(request.original or volume, request.node, engines)
     labels = tuple(sorted(_declared_labels(specs, volume).items()))

@@ -411,6 +411,7 @@ export interface DrainEffectView {
   volumes: Array<string>;
   pinned: boolean;
   losesFiles: boolean;
+  isUnseen: boolean;
 }
 
 export interface DrainMove {
@@ -779,6 +780,7 @@ export interface NodeOutage {
   leavesData: boolean;
   losesFiles: boolean;
   isBrief: boolean;
+  isUnseen: boolean;
 }
 
 export type NodeProgress = "pending" | "begun" | "done" | "skipped";
@@ -909,6 +911,7 @@ export interface PinBody {
   cluster?: string;
   why?: string;
   force?: boolean;
+  acceptLoss?: Array<string>;
   dryRun?: boolean;
   node?: string;
 }
@@ -1077,6 +1080,7 @@ export interface Remark {
   isRoutine: boolean;
   losses: Array<string>;
   consent: string;
+  accepted: Array<string>;
 }
 
 export interface Remedy {
@@ -1089,6 +1093,7 @@ export interface RemovalBody {
   cluster?: string;
   why?: string;
   force?: boolean;
+  acceptLoss?: Array<string>;
   dryRun?: boolean;
   node?: string | null;
 }
@@ -1365,6 +1370,7 @@ export interface SenderBody {
   folder?: FolderBody | null;
   outdatedBuilds?: Array<string>;
   builds?: "recorded" | "new" | "kept" | "running";
+  staying?: Array<string>;
 }
 
 export interface ServersBody {
@@ -1943,6 +1949,7 @@ export interface VolumeChangeView {
   losses: Array<string>;
   notes: Array<string>;
   error: string;
+  consent: string;
 }
 
 export interface VolumeHistoryView {
