@@ -47,7 +47,7 @@ def test_a_mount_is_lost_unless_its_files_stay_in_place(before: Mount, after: tu
     ],
 )
 def test_a_volume_is_dropped_with_its_last_mount(mount: Mount, mounted: tuple[str, ...], is_dropped: bool) -> None:
-    assert len([*dropped_volumes([replace(WEB, mounts=(mount,))], mounted)]) == is_dropped
+    assert len([*dropped_volumes([replace(WEB, mounts=(mount,))], (), mounted)]) == is_dropped
 
 
 def test_a_databases_volume_may_move_only_with_its_image() -> None:

@@ -99,10 +99,10 @@ def test_data_that_stays_behind_is_named_first(mount: dict[str, object], left: s
     )
 
 
-@pytest.mark.parametrize(("nodes", "needs_force"), [("aa", True), ("ab", False)])
-def test_leaving_the_only_copy_of_a_host_folder_needs_force(nodes: str, needs_force: bool) -> None:
+@pytest.mark.parametrize(("nodes", "is_lost"), [("aa", True), ("ab", False)])
+def test_leaving_the_only_copy_of_a_host_folder_is_a_loss(nodes: str, is_lost: bool) -> None:
     [found] = drain_effects(A, [A, B], [mounting(2, Source="/srv", Type="bind")], tasks(nodes))
-    assert (found.effect, found.needs_force) == ("move", needs_force)
+    assert (found.effect, found.needs_force, found.loses_files) == ("move", False, is_lost)
 
 
 @pytest.mark.parametrize(("nodes", "leaving", "holders"), [("aa", "a", "a"), ("ab", "a", ""), ("ab", "ab", "ab")])

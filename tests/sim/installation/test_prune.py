@@ -8,7 +8,6 @@ from skep.cli.install.stacks.options import StackOptions
 from skep.cli.terminal.errors import CommandError
 from skep.installation.stack_files import other_stacks
 from skep.model.stacks.risks import Road
-from skep.model.views.overview import Attention
 from tests.sim.installation.roads import WITH_FILES, Result, Roads, Stacks
 from tests.sim.installation.roads import roads as roads  # noqa: PLC0414 - a fixture
 from tests.sim.installation.test_deploy import release_of
@@ -45,13 +44,16 @@ def workloads(roads: Roads) -> set[str]:
     return {view["name"] for view in roads.laptop.get("/v1/workloads")}
 
 
-def orphan_problem(roads: Roads) -> str:
-    problems = roads.laptop.run(roads.site.core.status.problems())
-    return next((problem.attention for problem in problems if problem.reason == "Orphaned"), "")
+@pytest.fixture
+def unpruned(site: Roads) -> Roads:
+    """The site, whose source lacks `prune`."""
+    site.laptop.run(site.site.configure(prune=False))
+    return site
 
 
 @pytest.mark.guard
 @pytest.mark.parametrize("road", [Road.INSTALL, Road.PUSH])
+@pytest.mark.usefixtures("unpruned")
 def test_a_renamed_worker_runs_only_under_its_new_name(site: Roads, road: Road) -> None:
     site.start(road, shop(report=JOB, worker=WEB))
     renamed = site.send(road, shop(summary=JOB, queue=WEB))
@@ -62,17 +64,13 @@ def test_a_renamed_worker_runs_only_under_its_new_name(site: Roads, road: Road) 
 
 
 @pytest.mark.parametrize("road", [Road.INSTALL, Road.PUSH])
+@pytest.mark.usefixtures("unpruned")
 def test_older_orphans_and_services_without_a_profile_stay(site: Roads, road: Road) -> None:
     site.start(road, shop(old=WEB, tool=WEB))
     assert site.send(Road.BY_HAND, shop(tool=WEB)).has_succeeded
     site.start(road, shop(tool=WEB | {"profiles": ["debug"]}, new=WEB))
     site.start(road, shop(new=WEB | {"user": "1"}))
     assert workloads(site) == {"shop_web", "shop_old", "shop_tool", "shop_new"}
-    assert orphan_problem(site) == Attention.NEEDS_YOU
-    for name in ("old", "tool"):
-        site.laptop.post(f"/v1/workloads/shop_{name}/scale", {"count": 0})
-    site.laptop.run(site.site.sleep(60))
-    assert orphan_problem(site) == Attention.ON_PURPOSE
 
 
 def test_a_dropped_service_stays_while_old_containers_depend_on_it(site: Roads) -> None:
@@ -85,6 +83,7 @@ def test_a_dropped_service_stays_while_old_containers_depend_on_it(site: Roads) 
 
 
 @pytest.mark.guard
+@pytest.mark.usefixtures("unpruned")
 def test_a_push_removes_no_service_with_files_outside_its_volumes(site: Roads) -> None:
     site.start(Road.PUSH, shop(old={"image": WITH_FILES}))
     pushed = site.send(Road.PUSH, shop())
@@ -156,12 +155,13 @@ def test_a_prune_passes_no_block(site: Roads) -> None:
 
 @pytest.mark.guard
 def test_a_prune_that_would_delete_files_is_blocked(site: Roads) -> None:
-    site.start(Road.INSTALL, stack("", WITH_FILES, service="old"))
+    site.start(Road.INSTALL, stack("", service="old"))
+    site.site.world.probes.image_databases["web:1"] = ["/app/db.sqlite3"]
     site.write(shop())
     for prune in (False, True):
         blocked = deploy(site, "shop", prune=prune)
         assert not blocked.has_succeeded
-        assert "anonymous volume" in blocked.told and "--accept-loss shop_old`" in blocked.told
+        assert "db.sqlite3" in blocked.told and "--accept-loss shop_old`" in blocked.told
     assert "shop_old" in workloads(site)
 
 

@@ -263,7 +263,7 @@ def test_a_host_folder_may_become_a_volume_that_exists(roads: Roads) -> None:
 def test_a_dropped_volume_blocks_no_other_stack(roads: Roads, road: Road) -> None:
     roads.start(road, {**stack("data:/data", top=BACKED_UP), **stack(name="wiki")})
     blocked = roads.send(road, {**stack(top=BACKED_UP), **stack("files:/files", "web:2", name="wiki")})
-    assert losses_in(blocked.told) == ["shop_data"] and "wiki_files" not in blocked.told
+    assert losses_in(blocked.told) == ["shop_data"] and "would start empty" not in blocked.told
     assert roads.site.images()["wiki_web"] == "web:2"
 
 

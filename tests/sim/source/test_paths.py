@@ -69,7 +69,7 @@ async def test_a_backed_up_path_has_the_same_way_past(site: Followed) -> None:
 
     respelled = shop("./db:/data", **policy)
     assert await site.push(respelled) == "failed"
-    assert "VolumeReplaced" in await site.attention()
+    assert "CommitFailed" in await site.attention()
     assert BY_HAND.format("shop_path.data") in await site.detail() and "volume pin" not in await site.detail()
     await site.by_hand(respelled, "shop_path.data")
     assert await site.sync() == "synced"
@@ -92,7 +92,7 @@ async def test_an_adoption_does_not_replace_a_bind_mount_by_an_empty_volume(site
     await site.sleep(40)
     tasks = site.tasks()
     adopt = ApplyOptions(adopt=True, marks={"shop": "1"})
-    with pytest.raises(InvalidError, match=r"blocked.*mount /srv/shop/data there.*--accept-loss shop_web`"):
+    with pytest.raises(InvalidError, match=r"blocked.*/srv/shop/data.*first copy it.*--accept-loss shop_web`"):
         await site.core.commands.apply(request(shop("./data:/data")), BOB, adopt)
     await site.core.commands.apply(request(bound), BOB, adopt)
     await site.sleep(40)

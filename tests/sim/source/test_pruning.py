@@ -31,8 +31,12 @@ async def test_a_stack_that_a_user_has_made_anew_is_not_pruned(site: Followed) -
 async def test_nothing_is_removed_until_prune_is_on(site: Followed) -> None:
     await site.configure(prune=False)
     await site.push(stack("shop", "web:1", "db"), BLOG, WIKI)
+    await site.by_hand(ONE)
     assert (await site.push(ONE), len(site.images())) == ("synced", 4)
-    assert await site.attention() == {"NotInSource": "on-purpose", "Orphaned": "on-purpose"}
+    assert await site.attention() == {"NotInSource": "on-purpose", "Orphaned": "needs-you"}
+    await site.core.commands.scale(Key.parse("workload/shop_db"), 0, BOB)
+    await site.sleep(60)
+    assert (await site.attention())["Orphaned"] == "on-purpose"
     await site.by_hand(stack("wiki", "web:2"))
     await site.configure(prune=True)
     await site.sleep(60)

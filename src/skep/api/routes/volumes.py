@@ -65,13 +65,13 @@ def volumes_router(volumes: Volumes) -> APIRouter:
     @router.post("/{name}/pin", response_model=change, operation_id="pin_volume", responses=with_body)
     async def pin(name: str, request: Request, body: PinBody | None = None) -> VolumeChangeView:
         """Keep a volume's services on its node, or name that node. Deletes no data."""
-        body = body or PinBody()
+        body = body or PinBody(accept_loss=[])
         return await volumes.pin(body.to_request(name, request), body.node)
 
     @router.post("/{name}/remove", response_model=change, operation_id="remove_volume", responses=with_body)
     async def remove(name: str, request: Request, body: RemovalBody | None = None) -> VolumeChangeView:
         """Give a volume's data up, and delete it on its node."""
-        body = body or RemovalBody()
+        body = body or RemovalBody(accept_loss=[])
         return await volumes.remove(body.to_request(name, request), body.node or "")
 
     return router

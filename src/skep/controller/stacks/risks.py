@@ -210,7 +210,8 @@ def _unmounts(survey: StackSurvey, folder: FolderVolumes) -> list[Unmount]:
     staying = (spec for spec in (*survey.stored_workloads(), *running.values()) if spec.name not in ending)
     mounted.update(mount.source for spec in staying for mount in spec.mounts)
     told = {unmount.volume for unmount in lost}
-    return [*lost, *dropped_volumes((spec for name, spec in running.items() if name in ending), mounted | told)]
+    ended = (spec for name, spec in running.items() if name in ending)
+    return [*lost, *dropped_volumes(ended, survey.workloads, mounted | told)]
 
 
 def _second_writers(survey: StackSurvey) -> Iterator[Risk]:

@@ -543,7 +543,7 @@ def _request_drain(stored: StoredRound, facts: RoundFacts, swarm: SwarmData, nod
         return stopped(stored, f"node {node.name} was not drained: {why}", facts.now_s)
     outages = [outage for outage in checks.outages_of(node, swarm, facts.predict(node, swarm)) if outage.service]
     is_accepted = stored.visit.is_forced or all(outage.service in stored.visit.accepted for outage in outages)
-    is_new = _work_on(node, stored, facts, swarm) or not is_accepted or checks.losses_of(outages)
+    is_new = _work_on(node, stored, facts, swarm) or not is_accepted or any(one.loses_files for one in outages)
     if is_new or checks.is_paused(node):
         return _with_round(stored, step=RoundStep.CHECK)
     if stored.visit.dependants and not stored.visit.has_awaited_runs:

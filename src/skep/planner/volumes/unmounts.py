@@ -134,14 +134,18 @@ def _lost(new: WorkloadSpec, before: Mount | None, effect: str, remedy: str, cop
 # --- Volumes
 
 
-def dropped_volumes(ending: Iterable[WorkloadSpec], mounted: Collection[str]) -> Iterator[Unmount]:
-    """The volumes of workloads that are changed or removed, which are not `mounted` afterwards."""
+def dropped_volumes(
+    ending: Iterable[WorkloadSpec], wanted: Iterable[WorkloadSpec], mounted: Collection[str]
+) -> Iterator[Unmount]:
+    """The volumes of workloads that are removed or get a `wanted` spec, which are not `mounted` afterwards."""
+    successors = {spec.name: spec for spec in wanted}
     users = {
-        mount.source: spec.name
-        for spec in ending
-        for mount in spec.mounts
-        if mount.source in kept_volumes(spec) and mount.source not in mounted and not is_listed(spec, mount.target)
+        mount.source: old.name
+        for old in ending
+        for mount in old.mounts
+        if mount.source in kept_volumes(old) and _has_data(old, successors.get(old.name, old), mount)
     }
+    users = {volume: user for volume, user in users.items() if volume not in mounted}
     for volume, user in users.items():
         effect = f"no service would mount volume {volume} any more, which has the data of {user}"
         remedy = f"To keep using that data, mount it again, or give its successor `name: {volume}`"
