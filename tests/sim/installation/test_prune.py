@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from skep.api.app import create_api
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.terminal.errors import CommandError
 from skep.installation.stack_files import other_stacks
@@ -48,6 +49,7 @@ def workloads(roads: Roads) -> set[str]:
 def unpruned(site: Roads) -> Roads:
     """The site, whose source lacks `prune`."""
     site.laptop.run(site.site.configure(prune=False))
+    site.laptop.app = create_api(site.site.core)
     return site
 
 

@@ -293,8 +293,10 @@ def test_the_order_holds_across_a_completed_job(stopped: tuple[str, ...]) -> Non
         await project.deploy()
         runs = watched(project)
         await do(project, "stop", SHOP, *stopped)
+        kernel = project.sim.world.kernel
+        kernel.timings = replace(kernel.timings, update_begin_s=10)
         await ask(project, "start", SHOP, "db", "web")
-        await project.sim.clock.sleep(0.3)
+        await project.sim.clock.sleep(3)
         assert "waits for the services" in (await line_of(project, Goal("workload/shop_web", 1))).text
         await project.sim.clock.sleep(120)
         assert runs.turns == ["shop_web down", "shop_db down", "shop_db up", "shop_web up"]

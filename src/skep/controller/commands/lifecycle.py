@@ -39,7 +39,7 @@ from skep.planner.render.anonymous_volumes import are_used
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks, refuse_blocks
-from skep.planner.stacks.stops import start_order
+from skep.planner.stacks.stops import across_jobs, start_order
 from skep.store.documents import SpecDocument, spec_of
 
 DONE: Mapping[Verb, str] = {"restart": "restarted", "stop": "stopped", "start": "started"}
@@ -366,7 +366,7 @@ def _downtime_note(target: _Target) -> str:
 def _ordered(verb: Verb, stack: SpecDocument, targets: Sequence[_Target]) -> list[_Target]:
     """The services in the order of acting, each with those that it waits for. In a restart, none waits."""
     chosen = {_service(one.document): one for one in targets}
-    needs = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
+    needs = across_jobs({one.name: one.depends_on for one in stack_of(stack.spec).contents.services})
     order = start_order({service: needs.get(service, ()) for service in chosen})
     after: dict[str, list[str]] = {service: [] for service in order}
     for service in order:

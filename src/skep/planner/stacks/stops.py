@@ -16,6 +16,17 @@ def start_order(dependencies: Mapping[str, Sequence[Dependency]]) -> list[str]:
     return [name for name in TopologicalSorter(graph).static_order() if name in dependencies]
 
 
+def across_jobs(dependencies: Mapping[str, Sequence[Dependency]]) -> dict[str, tuple[Dependency, ...]]:
+    """Give each service the dependencies of the jobs that it awaits too, since a completed job delays nothing."""
+
+    def all_of(name: str) -> Iterator[Dependency]:
+        for dependency in dependencies.get(name, ()):
+            yield dependency
+            yield from all_of(dependency.service) if dependency.condition == "completed" else ()
+
+    return {name: tuple(dict.fromkeys(all_of(name))) for name in dependencies}
+
+
 def next_stops(services: Sequence[ServiceFacts], whole: Stop | None) -> Iterator[tuple[str, Stop | None]]:
     """The services whose turn has come, each with its next stop. None starts it.
 
@@ -28,23 +39,14 @@ def next_stops(services: Sequence[ServiceFacts], whole: Stop | None) -> Iterator
             yield name, whole if deployed[name].stop else replace(whole, phase="queued")
         if missed:
             return
-    stopping = filter(_is_stopping, deployed.values())
-    needed = {needs.service for service in stopping for needs in _dependencies(service, deployed)}
+    needs = across_jobs({service.name: service.depends_on for service in services})
+    needed = {need.service for name, service in deployed.items() if _is_stopping(service) for need in needs[name]}
     for name, service in deployed.items():
-        are_met = (_is_met(needs, deployed[needs.service]) for needs in _dependencies(service, deployed))
+        are_met = (_is_met(need, deployed[need.service]) for need in needs[name] if need.service in deployed)
         if service.stop and service.stop.phase == "queued" and name not in needed:
             yield name, replace(service.stop, phase="stopped")
         elif service.stop and service.stop.phase == "ending" and all(are_met):
             yield name, None
-
-
-def _dependencies(service: ServiceFacts, deployed: Mapping[str, ServiceFacts]) -> Iterator[Dependency]:
-    """The service's dependencies, and those of each job that it awaits. A job that has completed delays nothing."""
-    for needs in service.depends_on:
-        if needs.service in deployed:
-            yield needs
-            if needs.condition == "completed":
-                yield from _dependencies(deployed[needs.service], deployed)
 
 
 def _is_stopping(service: ServiceFacts) -> bool:
