@@ -280,7 +280,7 @@ def test_all_that_the_folder_lacks_stays_and_is_named(laptop: Laptop, capsys: py
     laptop.install()
     tasks = laptop.project.tasks()
     (laptop.folder.stacks_path / "wiki/compose.yaml").unlink()
-    laptop.write("shop")
+    laptop.write("shop", web=WEB, db=WEB | {"profiles": ["off"]})
     capsys.readouterr()
     plan, _, printed = laptop.plan(), laptop.install(), capsys.readouterr().out
     for note in ("stack/wiki: not in the folder", "stack/foreign: not in the folder", "and stay: shop_db."):
