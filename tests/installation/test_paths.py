@@ -143,8 +143,22 @@ def test_a_script_stays_executable(secrets: Secrets) -> None:
     assert {one["File"]["Name"]: one["File"]["Mode"] for one in configs} == {"/run.sh": 0o555, "/app.ini": 0o444}
 
 
-@pytest.mark.parametrize("keys", [{"deploy": {"replicas": 2}}, {"deploy": {"mode": "global"}}, {"scale": 2}])
-def test_several_tasks_may_share_only_files_and_caches(secrets: Secrets, keys: Any) -> None:
+@pytest.mark.parametrize("keys", [{"deploy": {"replicas": 2}}, {"scale": 2}])
+def test_replicas_share_the_volume_of_a_path(secrets: Secrets, keys: Any) -> None:
+    [mount] = container(read(secrets, "./uploads:/x", **keys).stack)["Mounts"]
+    assert mount["Source"] == "shop_path.uploads"
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {"deploy": {"mode": "global"}},
+        {"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}},
+        {"deploy": {"replicas": 2, "placement": {"preferences": [{"spread": "node.labels.zone"}]}}},
+        {"scale": 2, "ports": [{"target": 80, "published": 80, "mode": "host"}]},
+    ],
+)
+def test_spread_tasks_may_share_only_files_and_caches(secrets: Secrets, keys: Any) -> None:
     assert "another volume on each node" in fault(secrets, "./cache:/x", **keys)
     top = {"volumes": {"path.cache": {"x-skep": {"disposable": True}}}}
     [service] = read(secrets, "./cache:/x", "./app.ini:/y", top=top, **keys).spec.contents.services

@@ -53,6 +53,7 @@ from skep.model.volumes.volumes import (
     is_closed,
     is_local,
     is_on_disk,
+    is_single,
     kept_volumes,
     local_volumes,
     pins_of,
@@ -83,7 +84,9 @@ from skep.planner.volumes.pins import (
     linked,
     pinned_by,
     service_pins,
+    unmet_constraints,
 )
+from skep.planner.volumes.replicas import is_of_replicas, may_share_node, split_record
 from skep.planner.volumes.sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
 from skep.ports import Engine
 from skep.service_updates import send_update
@@ -107,6 +110,7 @@ class VolumeUser:
     fingerprint: that of the spec. Empty for a job or a release that was sent, whose service may never show it.
     is_asked_anew: a user has just deployed it. Only that sets a label, so an upgrade of skep changes nothing.
     was_deployed: the volumes that its earlier deploys have mounted.
+    replaces_tasks: tells whether `service` gives the live service new containers.
     """
 
     spec: WorkloadSpec
@@ -116,6 +120,7 @@ class VolumeUser:
     fingerprint: str
     is_asked_anew: bool
     was_deployed: Collection[str]
+    replaces_tasks: Callable[[Service], bool] = lambda live: False
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,6 +147,7 @@ class Pins:
     engine_of: returns a node's own engine, if skep knows a way to it.
     machine_of: returns a node's member of a group, or "".
     search: starts to look for the backups of a new volume.
+    listeners: are called after each change of a record.
     """
 
     def __init__(
@@ -164,6 +170,7 @@ class Pins:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self.transfers = TransferRecords(store)
         self.search: Callable[[NewVolume], None] = lambda new: None
+        self.listeners: list[Callable[[], None]] = []
 
     # --- Reading
 
@@ -298,6 +305,8 @@ class Pins:
             await self._store.put(
                 pin_path(cluster, volume), encode(await self._with_machine(cluster, pin)), term=self._store.term
             )
+        for listener in self.listeners:
+            listener()
 
     async def _with_machine(self, cluster: str, pin: Pin) -> Pin:
         return replace(pin, machine=await self._machine_of(cluster, pin.node_id) or pin.machine)
@@ -430,6 +439,8 @@ class Pins:
             pin = site.pin and await self._with_machine(user.cluster, site.pin)
             is_labelled = site.node is not None and site.volume in volumes_on(site.node)
             wants_label = (pin is not None and pin.labelled and site.node is not None) or _is_deploy(user, own)
+            if site.state is VolumeState.UNKNOWN and site.services and is_of_replicas(site.volume, [user.spec]):
+                return True
             if pin != own.pins.get(site.volume) or (wants_label and not is_labelled) or successor(own, site):
                 return True
         return False
@@ -479,15 +490,19 @@ class Pins:
         """
         is_deploy = _is_deploy(user, data) and any(volume in pinned_by(spec) for spec in specs)
         stored = data.pins.get(volume)
+        if _awaits_label(site_of(data, volume)) and is_of_replicas(volume, specs):
+            return await self._pin_of_replicas(user, data, volume, specs)
         if is_deploy and stored and stored.exempt == "split":
             data = _after(data, {volume: None})  # its writers may have come together since
         site = site_of(data, volume)
         pin = site.pin
         if pin is None:
-            had_replicas = user.spec.name in site.services and user.spec.name not in site.unpinned
+            had_replicas = any(one.name == user.spec.name and not is_single(one.spec) for one in data.users(volume))
             if not is_deploy or site.state is VolumeState.LOST or (had_replicas and _is_stopped(user)):
                 return None
-            found = await self._first_pin(user, data, volume, specs)
+            data = self._without_old_copies(user.cluster, data, volume)
+            seen = await self.look_for(user.cluster, volume, data.nodes)
+            found = await self._first_pin(user, data, volume, specs, seen)
             # An unknown node holds only a service that starts. Of several replicas, the one that stays shows the node.
             return None if isinstance(found, VolumeTrouble) and (had_replicas or _is_stopped(user)) else found
         if (node := successor(data, site)) and await self._has_kept_data(user.cluster, volume, node):
@@ -501,6 +516,55 @@ class Pins:
             pin = replace(pin, exempt="remote") if is_remote else pin
         return replace(pin, labelled=True) if is_deploy and not (pin.exempt or pin.strayed_to) else pin
 
+    async def _pin_of_replicas(
+        self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
+    ) -> Pin | VolumeTrouble | NewVolume | None:
+        """Like `_next_pin`, for a volume without a label that only services with several replicas write.
+
+        Replicas that exist are never held. Their label comes only with the constraint, which needs new containers.
+        """
+        known = site_of(data, volume).pin if volume in data.pins else None
+        is_deploy = _is_deploy(user, data)
+        writers = data.writers(volume)
+        if not is_deploy and (known or not writers):
+            return known
+        data = self._without_old_copies(user.cluster, _after(data, {volume: None}), volume)
+        seen = await self.look_for(user.cluster, volume, data.nodes)
+        others = (site_of(data, other) for other in linked(volume, specs)[0] - {volume})
+        is_beside_copies = any(site.state is VolumeState.SPLIT for site in others)
+        if not seen.remote and (len(seen.has) > 1 or is_beside_copies):
+            return split_record(volume, data.nodes, seen.has)
+        is_at_home = known is not None and not known.exempt and seen.has <= {known.node_id}
+        found = known if known and is_at_home else await self._first_pin(user, data, volume, specs, seen)
+        if isinstance(found, VolumeTrouble) and (writers or known):
+            return split_record(volume, data.nodes, seen.has)
+        if not isinstance(found, Pin):
+            return found if is_deploy else None
+        own = (service for service in writers if service.name == user.spec.name)
+        is_replaced = is_deploy and any(_will_mount(user, live) or user.replaces_tasks(live) for live in own)
+        gets_constraint = not writers or (is_replaced and await self._may_gather(user, data))
+        return replace(found, labelled=gets_constraint and not found.exempt)
+
+    async def _may_gather(self, user: VolumeUser, data: SwarmData) -> bool:
+        """Whether the replicas may share a node, and all volumes that they mount so far are known to be only on one."""
+        if not may_share_node(user.spec):
+            return False
+        live = (service for service in data.services if service.name == user.spec.name)
+        mounted = {volume for service in live for volume in local_volumes(service.spec)}
+        holders: set[str] = set()
+        for volume in mounted.intersection(kept_volumes(user.spec, written=True)):
+            nodes = self._without_old_copies(user.cluster, data, volume).nodes
+            allowed = [node for node in nodes if not unmet_constraints(user.spec, node)]
+            seen = await self.look_for(user.cluster, volume, nodes)
+            if not seen.remote:
+                holders.update(node.id for node in allowed if node.id not in seen.lacks)
+        return len(holders) <= 1
+
+    def _without_old_copies(self, cluster: str, data: SwarmData, volume: str) -> SwarmData:
+        """The Swarm without the nodes that a move or restore has left with an old copy of the volume."""
+        old = old_copies_by_node(self.transfers.document(cluster, volume), data.nodes)
+        return replace(data, nodes=[node for node in data.nodes if node.id not in old])
+
     async def _has_kept_data(self, cluster: str, volume: str, node: Node) -> bool:
         """Whether a machine that has joined again has its data. A restore creates the volume before it is whole."""
         seen = await self.look_for(cluster, volume, [node])
@@ -509,15 +573,12 @@ class Pins:
         return bool(seen.has) and not is_target and all(copy.node_id != node.id for copy in record.old_copies)
 
     async def _first_pin(
-        self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
+        self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec], seen: VolumePresence
     ) -> Pin | VolumeTrouble | NewVolume:
         """Choose the node of a volume without a pin. The results are as in `_next_pin`.
 
-        A node with an old copy does not count. A volume that would start empty first has its repository searched.
+        A volume that would start empty first has its repository searched.
         """
-        old = old_copies_by_node(self.transfers.document(user.cluster, volume), data.nodes)
-        data = replace(data, nodes=[node for node in data.nodes if node.id not in old])
-        seen = await self.look_for(user.cluster, volume, data.nodes)
         if seen.remote:
             node = next(node for node in data.nodes if node.id in seen.has)
             return replace(pin_to(volume, node, labelled=False), exempt="remote")
@@ -559,7 +620,17 @@ class Pins:
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
         spare = await self._spare_node(user) if any(map(is_stranded, found)) else ""
         pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes), spare)
+        lacks_constraint = live is not None and bool(pins.due) and not pins_of(live.spec)
+        if lacks_constraint and user.spec.count > 1 and pinned_by(user.spec) and _is_deploy(user, data):
+            pins = replace(pins, gathers=await self._may_gather(user, data))
         return PinPlan(pins, changes)
+
+
+def _awaits_label(site: VolumeSite) -> bool:
+    """Whether the volume has never had a label, and may still get one."""
+    if site.pin is None:
+        return site.state is not VolumeState.LOST
+    return not (site.pin.labelled or site.pin.strayed_to or site.state is VolumeState.REMOTE)
 
 
 def _home_of(volume: str, nodes: Sequence[Node]) -> Node | None:

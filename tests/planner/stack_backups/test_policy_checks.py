@@ -24,6 +24,7 @@ from skep.planner.volume_backups.policy_checks import ClusterFacts
 from tests.specs.compose.test_stack_backups import SHOP, shop
 
 RUNNING = "{x-skep: {backup: {while: running}}}"
+SPREAD = "replicas: 2, placement: {max_replicas_per_node: 1}"
 UPLOADS = "[uploads:/uploads]"
 CHECK = "healthcheck: {test: pg_isready -h 127.0.0.1}"
 
@@ -61,7 +62,7 @@ def test_a_member_has_its_dump_its_own_while_or_that_of_the_stack() -> None:
         (RUNNING, "{name: 'up{{.Task.Slot}}'}", "up{{.Task.Slot}}", Exclusion.TEMPLATE),
         (UPLOADS, "[/uploads]", "/uploads", Exclusion.ANONYMOUS),
         (UPLOADS, "[/srv:/uploads, /var/run/docker.sock:/docker.sock]", "/srv", Exclusion.BIND),
-        (UPLOADS, f"{UPLOADS}, deploy: {{replicas: 2}}", "st_uploads", Exclusion.SCATTERED),
+        (UPLOADS, f"{UPLOADS}, deploy: {{{SPREAD}}}", "st_uploads", Exclusion.SCATTERED),
         (UPLOADS, f"{UPLOADS}, deploy: {{mode: global}}", "st_uploads", Exclusion.SCATTERED),
     ],
 )
@@ -71,7 +72,9 @@ def test_data_stays_outside_with_a_reason(old: str, new: str, source: str, reaso
 
 def test_the_pin_decides_whether_a_volume_has_one_copy() -> None:
     pin, scaled = Pin("st_uploads", "id", "node"), shop(UPLOADS, f"{UPLOADS}, deploy: {{replicas: 2}}")
-    assert outside(scaled, st_uploads=replace(pin, labelled=True)) == []
+    assert outside(scaled) == outside(scaled, st_uploads=pin) == []
+    assert outside(scaled, st_uploads=replace(pin, exempt="split")) == [("st_uploads", Exclusion.SCATTERED)]
+    assert outside(shop(UPLOADS, f"{UPLOADS}, deploy: {{{SPREAD}}}"), st_uploads=replace(pin, labelled=True)) == []
     assert outside(shop(), st_uploads=replace(pin, exempt="remote")) == [("st_uploads", Exclusion.REMOTE)]
 
 

@@ -37,7 +37,7 @@ def faults(spec: WorkloadSpec, *others: WorkloadSpec, engines: int = 0, pin: Pin
         (faults(mounting(source="")), "has no name"),
         (faults(mounting(source="data-{{.Task.Slot}}")), "is a template"),
         (faults(mounting(options=(("type", "nfs"),))), "driver options"),
-        (faults(replace(DB, count=2)), "db has several replicas"),
+        (faults(replace(DB, count=2, max_per_node=1)), "db has several replicas"),
         (faults(replace(DB, mode="global"), pin=PIN), "db has several replicas"),
         (faults(replace(DB, count=2), engines=2), "db has several replicas"),
         (faults(DB, pin=replace(PIN, exempt="split")), "several nodes have their own copy"),

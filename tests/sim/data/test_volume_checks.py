@@ -175,8 +175,8 @@ async def test_a_new_reader_that_could_never_run_beside_the_data_is_refused(shop
     ("service", "expected"),
     [
         ({}, f"volume {VOLUME} is new, and will be pinned"),
-        ({"deploy": {"replicas": 2}}, f"skep does not pin volume {VOLUME}: each node has its own copy"),
-        ({"deploy": {"mode": "global"}}, f"skep does not pin volume {VOLUME}"),
+        ({"deploy": {"replicas": 2}}, "all replicas of shop_db share one host"),
+        ({"deploy": {"mode": "global"}}, f"skep does not pin volume {VOLUME}: each node has its own copy"),
         ({"volumes": ["/data"]}, "shop_db loses /data with each new container"),
         ({"volumes": ["/srv/db:/data", "/var/run/docker.sock:/s"]}, "skep cannot pin /srv/db: if Swarm moves shop_db"),
         ({"volumes": ["slots:/data"]}, "skep cannot pin volume data-{{.Task.Slot}}"),
@@ -203,7 +203,7 @@ async def test_sharers_on_different_nodes_are_left_as_they_are(shop):
     shop.file["services"]["dump"] = dict(shop.db)
     await shop.deploy_with_docker()
     assert shop.runs_on() != shop.runs_on("shop_dump")
-    assert f"volume {VOLUME} is not pinned: shop_db, shop_dump run on different nodes" in (
+    assert f"volume {VOLUME} is not pinned: several nodes may each have their own copy" in (
         (await shop.deploy(adopt=True)).notes
     )
     assert (shop.labelled(), await shop.problems()) == ([], {})

@@ -249,7 +249,9 @@ async def test_a_constraint_parts_the_volumes_of_a_stack_and_no_pin_moves(shop):
 @pytest.mark.parametrize(
     ("service", "volume"),
     [
-        ({"deploy": {"replicas": 2}}, {}),
+        ({"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}}, {}),
+        ({"deploy": {"replicas": 2, "placement": {"preferences": [{"spread": "node.hostname"}]}}}, {}),
+        ({"deploy": {"replicas": 2}, "ports": [{"target": 80, "published": 80, "mode": "host"}]}, {}),
         ({"deploy": {"mode": "global"}}, {}),
         ({"volumes": ["data:/data:ro"]}, {}),
         ({}, {"x-skep": {"disposable": True}}),
@@ -413,7 +415,8 @@ def test_an_upgrade_changes_nothing_and_the_next_deploy_sets_the_label(has_faile
 def test_replicas_with_their_own_copies_scale_down_and_up_without_a_user(count):
     async def test(shop):
         shop.db["deploy"]["replicas"] = 3
-        await shop.deploy()
+        await shop.deploy_with_docker()
+        await shop.deploy(adopt=True)
         await shop.core.commands.scale(DB, count, Caller("ann"))
         assert list(await shop.problems()) == ["NotPinned"] * count
         assert len(shop.runs_on()) == len(await shop.core.pins.stored("managers")) == count

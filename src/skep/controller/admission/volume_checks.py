@@ -27,7 +27,7 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.swarm.service_stop import is_stopped
 from skep.model.views.views import ChangeView, PlanView, StackPlanView
-from skep.model.volumes.volumes import VolumeSite, backup_policies, kept_volumes
+from skep.model.volumes.volumes import VolumeSite, VolumeState, backup_policies, kept_volumes
 from skep.planner.explain.object_problems import listing
 from skep.planner.sandboxes.sharing import sharing_refusals
 from skep.planner.stack_backups.policy_checks import (
@@ -288,17 +288,31 @@ class VolumeChecks:
 
     async def _pin_notes(self, request: DataRequest, cluster: _Cluster) -> tuple[str, ...]:
         """Name the data that no pin protects, and the volumes that the request adds."""
-        pinned = {volume for spec in request.workloads for volume in pinned_by(spec)}
-        pinned |= {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
+        labelled = {volume for volume, site in cluster.sites.items() if site.pin and site.pin.labelled}
+        pinned = labelled.union(*[await self._volumes_to_pin(cluster, spec) for spec in request.workloads])
         notes: list[str] = []
         added: dict[str, WorkloadSpec] = {}
         for spec in request.workloads:
             before = cluster.stored.get(spec.name)
-            said = [*unpinned_data(before, pinned.intersection(kept_volumes(before)))] if before else []
+            had_pins = labelled if before and before.count > 1 else pinned
+            said = [*unpinned_data(before, had_pins.intersection(kept_volumes(before)))] if before else []
             notes += [text for text in unpinned_data(spec, pinned.intersection(kept_volumes(spec))) if text not in said]
             added |= {volume: spec for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)}
         notes += await self._place_notes(cluster, added)
         return tuple(dict.fromkeys(notes))
+
+    async def _volumes_to_pin(self, cluster: _Cluster, spec: WorkloadSpec) -> Collection[str]:
+        """The volumes that the workload gets pinned. Replicas get none if one of theirs has copies on several nodes."""
+        volumes = pinned_by(spec)
+        if spec.count <= 1 or cluster.swarm is None:
+            return volumes
+        sites = [cluster.sites[volume] for volume in volumes]
+        for site in (site for site in sites if site.state in (VolumeState.UNKNOWN, VolumeState.SPLIT)):
+            seen = await self.pins.look_for(cluster.name, site.volume, cluster.swarm.nodes)
+            has_unseen_node = any(node.id not in seen.has | seen.lacks for node in cluster.swarm.nodes)
+            if len(seen.has) > 1 or (has_unseen_node and site.services):
+                return ()
+        return [site.volume for site in sites if site.state is not VolumeState.REMOTE]
 
     async def _policy_notes(
         self, request: DataRequest, cluster: _Cluster, beside: Sequence[DataRequest]

@@ -10,11 +10,12 @@ from skep.controller.clusters.topology import Topology
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.volume_pins import Pins
 from skep.model.restic.restic import Repository
-from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.spec import Kind, StackSpec, WorkloadSpec
 from skep.model.views.overview import ProblemView
 from skep.planner.stack_backups.usual_policy import Surroundings, waiting_problem, waiting_volumes
 from skep.planner.volume_backups.host_folders import HostFolder, folder_problem, undecided_folders
 from skep.planner.volume_backups.members import services_of
+from skep.planner.volumes.replicas import is_of_replicas
 from skep.store.documents import SpecDocument, spec_of
 
 
@@ -48,11 +49,12 @@ class UncoveredData:
         self._found: list[_Uncovered] = []
         self._changes = 0
         self._found_after = -1
-        """The number of changes of specs that `_found` reflects. Each step of a transfer asks for it again."""
+        """The number of changes of specs and pins that `_found` reflects. Each step of a transfer asks for it again."""
         self.listeners: list[Callable[[], None]] = []
-        catalog.listeners.append(self._spec_changed)
+        catalog.listeners.append(lambda key, document: self._note_change())
+        pins.listeners.append(self._note_change)
 
-    def _spec_changed(self, key: Key, document: SpecDocument | None) -> None:
+    def _note_change(self) -> None:
         self._changes += 1
         for listener in self.listeners if self._repositories else ():
             listener()
@@ -97,5 +99,8 @@ class UncoveredData:
             for stack in around.stacks:
                 services = services_of(stack.name, around.workloads).values()
                 folders = undecided_folders(services) if stack.contents.policies else []
-                found.append(_Uncovered(here[stack.key], stack, cluster, waiting_volumes(stack, around), folders))
+                waiting = waiting_volumes(stack, around)
+                # The copies of a replicated volume are counted only once it has a record.
+                volumes = [name for name in waiting if name in its_pins or not is_of_replicas(name, around.workloads)]
+                found.append(_Uncovered(here[stack.key], stack, cluster, volumes, folders))
         return found

@@ -69,7 +69,7 @@ class Pin:
     machine: its member of a group, if known.
     labelled: the node has the label. Otherwise skep has only seen the volume in use there.
     strayed_to: another node on which a service, `strayed_by`, has since written a volume of this name.
-    exempt: why it gets no label: the node mounts it from elsewhere, or its writers run on several nodes.
+    exempt: why it gets no label: the node mounts it from elsewhere, or several nodes may each have a copy.
     """
 
     volume: str
@@ -179,6 +179,14 @@ def is_single(service: JsonObject) -> bool:
     mode = object_at(service, "Mode")
     counts = (value_at(mode, "Replicated", "Replicas"), value_at(mode, "ReplicatedJob", "MaxConcurrent"))
     return all(count <= 1 for count in counts if isinstance(count, int))
+
+
+def can_be_gathered(service: JsonObject) -> bool:
+    """Whether nothing in a service's spec keeps its replicas from running on one node."""
+    placement = object_at(service, "TaskTemplate", "Placement")
+    is_spread = is_global(service) or bool(placement.get("MaxReplicas") or placement.get("Preferences"))
+    modes = (value_at(port, "PublishMode") for port in list_at(service, "EndpointSpec", "Ports"))
+    return is_single(service) or not (is_spread or "host" in modes)
 
 
 def constraint_of(volume: str) -> str:

@@ -49,7 +49,8 @@ def new_run(
 
     A user's command gets one container, whatever the workload's mode, and may write the `shared` volumes beside others.
     """
-    exclusive = tuple(volume for volume in pinned_by(spec) if not (request.command and volume in shared))
+    alone = pinned_by(spec) if spec.count <= 1 else ()
+    exclusive = tuple(volume for volume in alone if not (request.command and volume in shared))
     numbered = (name_of(spec.name, now_s, number) for number in count(1))
     run = Run(
         name_of(spec.name, request.due_s) if request.due_s else next(n for n in numbered if not runs.named(n)),

@@ -11,6 +11,7 @@ from skep.model.stacks.open_ports import PROXY_PORTS, open_ports
 from skep.model.volumes.volumes import Pin, backup_policies, is_local
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.pins import pinned_by
+from skep.planner.volumes.replicas import is_of_replicas
 
 
 class Exclusion(StrEnum):
@@ -40,7 +41,7 @@ _TEXTS = {
     Exclusion.DRIVER: "it has a driver or driver options. Back up its data where that is stored",
     Exclusion.TEMPLATE: "its name is a template, so each replica has its own",
     Exclusion.REMOTE: "its data is not on a node's disk",
-    Exclusion.SCATTERED: "its services have several replicas, and each node has its own copy",
+    Exclusion.SCATTERED: "its services have several replicas, and no pin keeps them on one node",
     Exclusion.BORROWED: "the stack only reads it, and a service outside the stack writes it",
     Exclusion.PROXY: "only a written policy covers the volumes of the proxy",
 }
@@ -129,13 +130,15 @@ def members_of(
         for mount in (mount for mount in spec.mounts if mount.type == "volume" or mount in data_mounts(spec)):
             volume = mount.source
             reason = Exclusion.OWN_POLICY if volume in own_policies else unsuited(mount)
+            while_ = whiles.get(volume) or default_while
             reason = reason or _exclusion_by_use(volume, stack, specs, pins.get(volume))
+            reason = reason or _exclusion_by_stop(specs, pins.get(volume), while_ if policy else None)
             reason = reason or (Exclusion.PROXY if volume in of_proxy else None)
             if reason:
                 key = volume or f"{name}:{mount.target}"
                 outside.setdefault(key, ExcludedMount(volume or mount.target, reason, name))
             else:
-                members[volume] = Member(volume, whiles.get(volume) or default_while, dumpers.get(volume, ""))
+                members[volume] = Member(volume, while_, dumpers.get(volume, ""))
     return Membership(
         tuple(members[volume] for volume in sorted(members.keys() - outside)),  # one excluded mount is enough
         tuple(outside[source] for source in sorted(outside)),
@@ -185,3 +188,9 @@ def _exclusion_by_use(volume: str, stack: str, specs: Sequence[WorkloadSpec], pi
     is_pinned = bool(pin and pin.labelled) or any(volume in pinned_by(spec) for spec in writers)
     is_spread = any(spec.mode == "global" or (spec.count > 1 and not is_pinned) for spec in writers or users)
     return Exclusion.SCATTERED if is_spread else None
+
+
+def _exclusion_by_stop(specs: Sequence[WorkloadSpec], pin: Pin | None, while_: While | None) -> Exclusion | None:
+    """Leave out a volume whose backup would stop replicas that skep has only found on one node, as after an upgrade."""
+    is_found = pin is not None and not pin.labelled and is_of_replicas(pin.volume, specs)
+    return Exclusion.SCATTERED if is_found and while_ == "stopped" else None

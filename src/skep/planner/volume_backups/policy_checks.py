@@ -116,7 +116,7 @@ def _why_scattered(volume: str, cluster: ClusterFacts) -> str:
     for spec in cluster.specs:
         is_spread = spec.mode == "global" or (spec.count > 1 and not keeps_replicas_together)
         if is_spread and volume in writer_of(spec).sources:
-            return f"{spec.name} has several replicas, and each node has its own copy"
+            return f"{spec.name} has several replicas, and no pin keeps them on one node"
     return ""
 
 

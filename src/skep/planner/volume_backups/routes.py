@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from skep.model import suggest
 from skep.model.docker.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, did_you_mean
-from skep.model.json import list_at, object_at
+from skep.model.json import list_at, number_at, object_at
 from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import WorkloadSpec
 from skep.model.swarm.service_stop import without_stop
@@ -322,17 +322,16 @@ def _placement_faults(survey: VolumeSurvey, volumes: Sequence[str], node: Node) 
     excluded = changes.excluded(survey, volumes, node)
     faults = [f"node {node.name} does not meet {which} of {name}" for name, which in excluded.items()]
     users = (service for service in data.services if {*local_volumes(service.spec)}.intersection(volumes))
-    moving = [
-        service
-        for service in users
-        if is_single(service.spec) and service.name not in excluded and RUN_LABEL not in service.labels
-    ]
+    following = (service for service in users if is_single(service.spec) or pins_of(service.spec))
+    moving = [service for service in following if service.name not in excluded and RUN_LABEL not in service.labels]
     moving_ids = {service.id for service in moving}
     running_ids = {task.service_id for task in data.tasks if task.desired_state == "running"}
     # Each running service is placed on the node in turn, without its present tasks, pins or stop.
     scheduler = Scheduler([node], data.services, [task for task in data.tasks if task.service_id not in moving_ids])
     for service in (service for service in moving if service.id in running_ids):
-        if obstacle := scheduler.place(replace(service, spec=without_pins(without_stop(service.spec, 1))), {1}):
+        spec = without_pins(without_stop(service.spec, 1))
+        slots = range(1, max(1, number_at(spec, "Mode", "Replicated", "Replicas")) + 1)
+        if obstacle := scheduler.place(replace(service, spec=spec), {*slots}):
             faults.append(f"{service.name} does not fit on node {node.name}: {obstacle}")
     return faults
 

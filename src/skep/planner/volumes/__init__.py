@@ -8,6 +8,7 @@ the labels.
 Read `sites.py` first: it finds each volume's node from labels, stored pins and tasks.
 
 - `pins.py` chooses the node of a new volume, and gives a service its constraints and its status.
+- `replicas.py` decides whether several replicas are kept on the node of their volumes.
 - `first_use.py` holds a service whose new volume has backups, instead of letting it start empty.
 - `checks.py` refuses a spec that would put two servers on the same data, and warns about data without a pin.
 - `paths.py` says what a `./path` becomes.

@@ -181,9 +181,13 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
     local = [mount.source for mount in mounts if is_local(mount)]
     is_several = spec.mode == "global" or spec.count > 1
     if is_several and (shared := [volume for volume in local if volume in pinned and spec.mode != "global"]):
-        yield f"all replicas of {name} run on one node, and write to {_named(shared)} at the same time"
+        flag = "`x-skep: {disposable: true}`" if spec.stack else "`Disposable: true`"
+        yield (
+            f"all replicas of {name} share one host, and write to {_named(shared)} at the same time. "
+            f"If that is only a cache, give it {flag}, which lets them spread"
+        )
     elif is_several and local and not _has_one_node(spec):
-        yield f"{name} has several replicas, so skep does not pin {_named(local)}: each node has its own copy"
+        yield f"{name} may run on several nodes, so skep does not pin {_named(local)}: each node has its own copy"
     elif local and (spec.updating.order == "start-first" or (spec.updating.max_surge and not spec.stack)):
         yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
     if is_several and local and handover_s(spec):
@@ -222,7 +226,7 @@ def site_note(site: VolumeSite) -> str:
     """Say where a volume is that a service mounts for the first time under skep. Empty if that is not known."""
     node = site.pin.node_name if site.pin else ""
     if site.state is VolumeState.SPLIT:
-        return f"volume {site.volume} is not pinned: {listing(list(site.services))} run on different nodes"
+        return f"volume {site.volume} is not pinned: several nodes may each have their own copy"
     if site.state is VolumeState.LOST:
         return f"volume {site.volume} was on {f'node {node}, which' if node else 'a node that'} has left the Swarm"
     if site.state is VolumeState.LEFT_BEHIND and site.pin:

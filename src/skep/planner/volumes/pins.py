@@ -28,6 +28,7 @@ from skep.model.volumes.volumes import (
 from skep.planner.explain.object_problems import listing
 from skep.planner.explain.scheduler import Scheduler
 from skep.planner.render.constraints import node_meets
+from skep.planner.volumes.replicas import may_share_node
 from skep.planner.volumes.sites import SwarmData
 
 # --- Constraints
@@ -41,12 +42,14 @@ class ServicePins:
     due: the volumes whose constraints are added as soon as that restarts nothing.
     trouble: what its status says.
     hold: why no task may be created, if so: the node of a volume is not settled.
+    gathers: its replicas leave no copy of a volume behind if they get their first constraint.
     """
 
     kept: tuple[str, ...] = ()
     due: tuple[str, ...] = ()
     trouble: VolumeTrouble | None = None
     hold: str = ""
+    gathers: bool = False
 
     @staticmethod
     def unknown(kept: tuple[str, ...], error: str) -> "ServicePins":
@@ -71,7 +74,7 @@ class ServicePins:
         # A new constraint may restart the service, so it is added only when no running task would have stayed.
         if replaces or object_at(live, "Mode", "Replicated").get("Replicas") == 0:
             self._require_places()
-            if is_single(spec) or volumes:
+            if is_single(spec) or volumes or self.gathers:
                 volumes += self.due
         return with_pins(spec, volumes)
 
@@ -82,7 +85,8 @@ class ServicePins:
 
 def pinned_by(spec: WorkloadSpec) -> tuple[str, ...]:
     """The volumes that are pinned because this workload writes them."""
-    return kept_volumes(spec, written=True) if spec.mode == "replicated" and spec.count <= 1 else ()
+    written = kept_volumes(spec, written=True)
+    return written if written and may_share_node(spec) else ()
 
 
 def linked(volume: str, specs: Sequence[WorkloadSpec]) -> tuple[frozenset[str], list[WorkloadSpec]]:
@@ -250,7 +254,7 @@ def service_pins(
     ]
     own = [site for site in sites if live and site.volume in pinned_by(spec)]
     strayed = [_left_behind(spec, site) for site in own if site.state is VolumeState.LEFT_BEHIND]
-    loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(site, constrained)]
+    loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(spec, site)]
     return ServicePins(
         kept=kept_volumes(spec),
         due=tuple(site.volume for site in due),
@@ -275,15 +279,14 @@ def _is_due(site: VolumeSite) -> bool:
 
 
 def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
-    """Whether a service that only shares the volume has always run elsewhere, so that a pin would stop it for good."""
-    return site.volume not in (*pinned_by(spec), *constrained) and bool(
-        site.node and unmet_constraints(spec, site.node)
-    )
+    """Whether a reader, or a service with several replicas, has always run elsewhere. A pin would stop it for good."""
+    is_bound = site.volume in constrained or (spec.count <= 1 and site.volume in pinned_by(spec))
+    return not is_bound and bool(site.node and unmet_constraints(spec, site.node))
 
 
-def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:
+def _is_loose(spec: WorkloadSpec, site: VolumeSite) -> bool:
     """Whether the volume's node is known, but nothing keeps the service there."""
-    return site.pin is not None and not site.pin.exempt and site.volume not in constrained
+    return site.pin is not None and not site.pin.exempt and spec.name in site.unpinned
 
 
 def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_bound: bool) -> VolumeTrouble | None:

@@ -13,6 +13,7 @@ from skep.model.volumes.volumes import (
     Pin,
     VolumeSite,
     VolumeState,
+    can_be_gathered,
     is_closed,
     is_single,
     local_volumes,
@@ -42,6 +43,10 @@ class SwarmData:
                     self._users.setdefault(name, []).append(service)
         return [*self._users.get(volume, ())]
 
+    def writers(self, volume: str) -> list[Service]:
+        """The services that may write the volume."""
+        return [service for service in self.users(volume) if volume in local_volumes(service.spec, written=True)]
+
     def tasks_of(self, service: Service) -> list[Task]:
         return [task for task in self.tasks if task.service_id == service.id]
 
@@ -59,10 +64,12 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
     users = data.users(volume)
     pin = _pin(data, volume)
     node = data.node(pin.node_id) if pin else None
-    unpinned = [service for service in users if is_single(service.spec) and volume not in pins_of(service.spec)]
+    unpinned = [service for service in users if volume not in pins_of(service.spec) and _follows(data, service, pin)]
+    if pin and _has_spread(data, pin):
+        pin = replace(pin, exempt="split")
     if pin and not (pin.exempt or pin.strayed_to):
-        # A writer without the constraint that runs on another node has left the data behind.
-        writers = [service for service in unpinned if volume in local_volumes(service.spec, written=True)]
+        # A single writer without the constraint that runs on another node has left the data behind.
+        writers = [service for service in data.writers(volume) if service in unpinned and is_single(service.spec)]
         running = (
             (data.node(task.node_id), service) for service in writers for task in data.tasks_of(service) if task.runs
         )
@@ -72,6 +79,26 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
         pin = replace(pin, strayed_to=node_name, strayed_by=service_name)
     site = VolumeSite(volume, VolumeState.UNKNOWN, pin, node, _names(users), _names(unpinned))
     return replace(site, state=_state(data, site))
+
+
+def _follows(data: SwarmData, service: Service, pin: Pin | None) -> bool:
+    """Whether the service belongs on the volume's node. Replicas that have their own copies beside a label do not."""
+    if is_single(service.spec):
+        return True
+    return can_be_gathered(service.spec) and not (pin and pin.labelled and _runs_elsewhere(data, service, pin))
+
+
+def _has_spread(data: SwarmData, pin: Pin) -> bool:
+    """Whether only replicas write a volume that has no label yet, and one of them has begun another copy."""
+    if pin.labelled or pin.exempt or pin.strayed_to:
+        return False
+    writers = data.writers(pin.volume)
+    has_single = any(is_single(service.spec) for service in writers)
+    return not has_single and any(_runs_elsewhere(data, service, pin) for service in writers)
+
+
+def _runs_elsewhere(data: SwarmData, service: Service, pin: Pin) -> bool:
+    return any(task.runs and task.node_id != pin.node_id for task in data.tasks_of(service))
 
 
 def _names(services: Sequence[Service]) -> tuple[str, ...]:

@@ -336,10 +336,10 @@ class _Replacer:
                 return f"would share a volume with {other.place.quote(other.path)}; rename one"
         if use.key not in self._declared and (sign := self._sign_of_file(use)):
             return f"is missing or empty, and {sign}. Add the file, and commit it. For an empty volume, {_declare(use)}"
-        if has_several_tasks(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
+        if _spreads(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
             return (
-                "would be another volume on each node, without a backup, because the service is global or has several "
-                f"replicas. Run one replica. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
+                "would be another volume on each node, without a backup, because the service is global, or spreads its "
+                f"replicas by host ports or `placement`. Let them share a host. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
             )
         return ""
 
@@ -358,6 +358,17 @@ class _Replacer:
         if use.mount.section("bind").get("create_host_path") is False:
             return "has `create_host_path: false`"
         return ""
+
+
+def _spreads(service: Section) -> bool:
+    """Whether the service's containers must run on several nodes, so that no pin can keep them with a volume."""
+    deploy = service.section("deploy")
+    placement = deploy.section("placement")
+    is_placed_apart = bool(placement.get("max_replicas_per_node") or placement.get("preferences"))
+    has_host_port = any(port.get("mode") == "host" for port in service.get("ports", ()))
+    uses_host = has_host_port or service.get("network_mode") == "host"
+    is_global = deploy.get("mode", "").startswith("global")
+    return is_global or (has_several_tasks(service) and (is_placed_apart or uses_host))
 
 
 def _keeps_local_data(volume: Section) -> bool:

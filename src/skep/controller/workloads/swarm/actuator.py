@@ -54,7 +54,7 @@ from skep.model.swarm.service_stop import is_stopped, with_stop, without_bar, wi
 from skep.model.swarm.service_update import LOGIN_LABEL, Login, has_completed, has_ended, replaces_tasks, wants_renewal
 from skep.model.swarm.spec_time import spec_ms_of
 from skep.model.unsaved import Fill
-from skep.model.volumes.volumes import is_single, local_volumes, pins_of, volumes_on, with_pins
+from skep.model.volumes.volumes import can_be_gathered, local_volumes, pins_of, volumes_on, with_pins
 from skep.planner.pulls import explain_pull
 from skep.planner.render import left_fields, service_spec, stack_service
 from skep.planner.render.service_spec import (
@@ -421,6 +421,12 @@ class ServiceActuator:
         """The service without the constraints of pins, drains and a stop."""
         spec = self.pins.hidden(without_drains(found).spec)
         return replace(found, spec=without_stop(spec, self.workload.spec.count))
+
+    def would_replace_tasks(self, found: Service, fingerprint: str) -> bool:
+        """Whether the workload's spec gives this service new containers."""
+        own = self._own(found)
+        spec = self.workload.spec_for(own, fingerprint)
+        return replaces_tasks(own.spec, _merged_with_live(own.spec, spec, is_forced=False))
 
     async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
         """Add the causes that Swarm does not report to the tasks' errors: a server's exit, and lack of memory."""
@@ -829,8 +835,8 @@ class ServiceActuator:
     async def _pinned_again(self, found: Service, earlier: JsonObject) -> JsonObject:
         """An earlier spec with today's pins, and those of the volumes that the failed release has dropped."""
         _, engine = self._ready()
-        dropped = set(local_volumes(earlier)).difference(local_volumes(found.spec)) if is_single(earlier) else set()
-        nodes = await engine.nodes() if dropped else ()
+        dropped = set(local_volumes(earlier)).difference(local_volumes(found.spec))
+        nodes = await engine.nodes() if dropped and can_be_gathered(earlier) else ()
         labelled = [volume for node in nodes for volume in volumes_on(node)]
         return with_pins(earlier, [*pins_of(found.spec), *dropped.intersection(labelled)])
 

@@ -590,6 +590,9 @@ class StackServiceActuator(ServiceActuator):
         desired = left_fields.with_left(deploy.spec, found.spec, self.workload.left(found, fingerprint))
         return stack_service.differences(found.spec, desired, deploy.networks, api_version)
 
+    def would_replace_tasks(self, found: Service, fingerprint: str) -> bool:
+        return any(change.replaces_tasks for change in self._differences(self._own(found), fingerprint))
+
     def _is_deployed_elsewhere(self, found: Service, changed: Sequence[Difference]) -> bool:
         """Whether another tool has replaced this generation's spec.
 
