@@ -37,12 +37,40 @@ def revision(**services: dict[str, Any]) -> Services:
         ({"db": None}, Reach(untouched={"db"}), ""),
     ],
 )
-def test_only_a_job_or_a_written_volume_prevents_a_rollback(
-    services: dict[str, Any], reach: Reach, obstacle: str
-) -> None:
+def test_a_job_or_a_written_volume_prevents_a_rollback(services: dict[str, Any], reach: Reach, obstacle: str) -> None:
     before = {"web": WEB, "db": DB, "migrate": JOB}
     after = {name: service for name, service in (before | services).items() if service}
     assert data_obstacle(Release(revision(**before), [revision(**after)]), reach) == obstacle
+
+
+POSTGRES = {"image": "postgres:17"}
+MIGRATED = "the new version of web may have changed the data of db"
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "reach", "obstacle"),
+    [
+        (POSTGRES, NEW, Reach(), MIGRATED),
+        (POSTGRES, {**WEB, "command": "migrate"}, Reach(), MIGRATED),
+        (POSTGRES, {**WEB, "entrypoint": "migrate"}, Reach(), MIGRATED),
+        ({"image": "clickhouse/clickhouse-server"}, NEW, Reach(), MIGRATED),
+        ({"image": "own:1", "volumes": ["data:/var/lib/mysql"]}, NEW, Reach(), MIGRATED),
+        (POSTGRES, {**WEB, "environment": {"A": "1"}}, Reach(), ""),
+        (POSTGRES, NEW, Reach(unstarted={"web"}), ""),
+        (POSTGRES, NEW, Reach(untouched={"web"}), ""),
+        ({"image": "redis:7", "volumes": ["data:/data"]}, NEW, Reach(), ""),
+    ],
+)
+def test_a_new_program_stays_once_it_has_run_beside_a_database(
+    db: dict[str, Any], web: dict[str, Any], reach: Reach, obstacle: str
+) -> None:
+    assert data_obstacle(Release(revision(web=WEB, db=db), [revision(web=web, db=db)]), reach) == obstacle
+
+
+def test_a_moved_tag_and_a_new_service_are_new_programs() -> None:
+    both = revision(web=WEB, db=POSTGRES)
+    assert data_obstacle(Release(both, [both], renewed={"web"}), Reach()) == MIGRATED
+    assert data_obstacle(Release(revision(db=POSTGRES), [both]), Reach()) == MIGRATED
 
 
 def test_a_failed_deploy_in_between_counts() -> None:

@@ -43,6 +43,9 @@ class Shop:
         self.services["migrate"] = {"command": ["exit 0"], "deploy": ONCE}
         self.web["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
 
+    def add_database(self) -> None:
+        self.services["db"] = {"image": "shop:1", "volumes": ["data:/var/lib/mysql"]}
+
     def add_uploads(self) -> None:
         """Give `web` a volume, and let it start first all the same."""
         self.web["volumes"] = ["data:/data"]
@@ -149,6 +152,22 @@ def test_a_release_stays_after_its_job_has_run(shop: Shop) -> None:
     assert "Correct the stack and run `skep deploy shop`" in advice
     assert "skep install" not in advice
     assert shop.version() == "bad"
+
+
+def test_a_new_version_that_has_run_beside_a_database_stays(shop: Shop) -> None:
+    shop.add_database()
+    shop.release("1")
+    assert "(not rolled back: the new version of web may have changed the data of db)" in shop.failure("bad")
+    assert shop.version() == "bad"
+
+
+@pytest.mark.slow
+def test_a_new_version_that_never_started_beside_a_database_is_rolled_back(shop: Shop) -> None:
+    shop.add_database()
+    shop.release("1")
+    shop.web["deploy"] = {"placement": {"constraints": ["node.hostname==nowhere"]}}
+    assert shop.failure("2").startswith("stack/shop was rolled back")
+    assert shop.version() == "1"
 
 
 def test_a_release_stays_after_its_scheduled_job_has_run(shop: Shop) -> None:

@@ -79,7 +79,7 @@ def install(
     folder, after an upgrade of skep, and to repair a host. It shows a plan, and asks. An interrupted install can be
     repeated. Exits 1 if a step fails, or if a host was skipped. Once a [source] has synced, it deploys no stack.
 
-    A failed release exits 1. skep rolls it back, unless a job ran or a changed service writes a volume.
+    A failed release exits 1. skep rolls it back, unless it may have changed data in a volume or a database.
     The last lines say whether each domain answers. A new one that still lacks its DNS record is no failure.
 
     A service with `build:` and no `image` is built on one host, if it has never been built. --build builds it again.

@@ -14,6 +14,7 @@ from skep.controller.state.stack_history import current_deploy, good_releases, s
 from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.docker.engine import Task
 from skep.model.docker.images import same_image, unaliased
+from skep.model.docker.swarm_errors import is_failed_start
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, ServiceImage
 from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle
@@ -60,18 +61,30 @@ def asks_for_rollback(document: SpecDocument) -> bool:
 
 
 def obstacle_of(
-    document: SpecDocument, release: Release, services: Sequence[ServiceFacts], records: Mapping[str, Record]
+    document: SpecDocument,
+    release: Release,
+    services: Sequence[ServiceFacts],
+    records: Mapping[str, Record],
+    tasks: Mapping[str, Sequence[Task]],
 ) -> str:
-    """The reason why a deploy that asks for a rollback does not get one, or "". `records` are those of its services."""
+    """The reason why a deploy that asks for a rollback does not get one, or "".
+
+    `records` and `tasks` are those of its services, as last observed.
+    """
     spec = stack_of(document.spec)
     if decided := current_deploy(document).cannot_undo:
         return decided
     if not good_releases(document):
         return NO_SUCCESS
-    return "" if spec.rollback_on_failure else data_obstacle(release, _reach(document, services, records))
+    return "" if spec.rollback_on_failure else data_obstacle(release, _reach(document, services, records, tasks))
 
 
-def _reach(document: SpecDocument, services: Sequence[ServiceFacts], records: Mapping[str, Record]) -> Reach:
+def _reach(
+    document: SpecDocument,
+    services: Sequence[ServiceFacts],
+    records: Mapping[str, Record],
+    tasks: Mapping[str, Sequence[Task]],
+) -> Reach:
     """Work out how far the release has come. The stack must have a good one before it."""
     last = good_releases(document)[0]
     since = _revisions_since(document, last)
@@ -81,12 +94,33 @@ def _reach(document: SpecDocument, services: Sequence[ServiceFacts], records: Ma
             return len(since) == 1  # an earlier deploy may have run it, and another pruned it
         return service.generation <= last.generation and not service.view.removed
 
+    def is_unstarted(name: str) -> bool:
+        is_first_try = len(since) == 1  # Swarm may have forgotten the tasks of an earlier one
+        return is_first_try and _has_started_nothing(tasks[name], records[name], since[0].when_s)
+
     awaited = {name for revision in (*since, last) for name in stack_of(revision.spec).contents.awaited}
     return Reach(
         untouched={service.name for service in services if is_untouched(service)},
         idle={service.name for service in services if _is_idle(service, since[-1].when_s)},
         jobs=awaited | {name for name, record in records.items() if record.ledger.completed},
+        unstarted={name for name in records if is_unstarted(name)},
     )
+
+
+def _has_started_nothing(tasks: Sequence[Task], record: Record, since_s: float) -> bool:
+    """Whether Swarm has tried a release since this wall time, and no program of it has run, as without its image.
+
+    A task is new by its age or by its image, because clocks may differ. A plain Engine has no tasks, and proves nothing.
+    """
+    new_image = record.image if record.image != record.settled_image else ""
+    new = [task for task in tasks if task.created_s >= since_s or (new_image and same_image(task.image, new_image))]
+    return bool(new) and not any(map(_may_have_run, new))
+
+
+def _may_have_run(task: Task) -> bool:
+    """Whether the task's program has started, or its node has yet to say that it has not."""
+    is_unplaced = not task.node_id
+    return not (is_unplaced or task.state == "rejected" or is_failed_start(task.error))
 
 
 def _is_idle(service: ServiceFacts, since_s: float) -> bool:

@@ -451,7 +451,8 @@ class StackReconciler:
             return facts
         release = release_of(document, cluster, await self._images(document))
         if is_asked:
-            facts = replace(facts, cannot_undo=obstacle_of(document, release, services, records))
+            tasks = {name: self._workloads.tasks(workload.key) for name, workload in owned.items()}
+            facts = replace(facts, cannot_undo=obstacle_of(document, release, services, records, tasks))
         return await self._trials.judged(document, cluster, facts, release) if has_trial else facts
 
     def _with_mishaps(self, service: ServiceFacts, stack: SpecDocument) -> ServiceFacts:

@@ -7,11 +7,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Flag, auto
 
+from skep.model.databases.database_images import is_database_server
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.volumes.volumes import NO_DATA
 from skep.planner.domains.watch import labels_digest
 from skep.planner.render.stack_service import origin_of
 from skep.planner.stacks.on_engine import with_restart
+from skep.planner.volumes.databases import server_mounts
 
 NO_SUCCESS = "no earlier deploy has succeeded"
 _REMOVED = "has left the file, and could change data if it ran again"
@@ -56,6 +58,16 @@ class Release:
                 found[name] = found.get(name, Change.NONE) | _change(self.before.get(name), spec)
         return {name: found[name] for name in sorted(found) if found[name] and name not in self.left_alone}
 
+    def has_new_program(self, service: str) -> bool:
+        """Whether the service is new, or has had another image or command since the last success."""
+        programs = {(spec.image, spec.command, spec.args) for spec in self.versions(service)}
+        return service not in self.before or service in self.renewed or len(programs) > 1
+
+    def databases(self) -> list[str]:
+        """The services that are database servers in any of these revisions."""
+        revisions = (*self.since, self.before)
+        return sorted({name for services in revisions for name, spec in services.items() if _is_database(spec)})
+
 
 def _change(old: WorkloadSpec | None, new: WorkloadSpec) -> Change:
     if old is None:
@@ -77,18 +89,20 @@ class Reach:
     untouched: the services that it has not deployed or removed.
     idle: the scheduled jobs that have had no run since it began.
     jobs: the services that are awaited or have completed, whatever their restart policy.
+    unstarted: the services that it has deployed, and that are known to have started no container since.
     """
 
     untouched: Collection[str] = ()
     idle: Collection[str] = ()
     jobs: Collection[str] = ()
+    unstarted: Collection[str] = ()
 
 
 def data_obstacle(release: Release, reach: Reach) -> str:
     """The reason why only a user may roll the release back, or "".
 
-    An old version may damage data that a new one has migrated. So a release stays if a job has run, or if a changed
-    service writes a volume.
+    An old version may damage data that a new one has migrated. So a release stays if a job has run, if a changed
+    service writes a volume, or if a new program has run beside a database, which it may have migrated at its start.
     """
     if not release.before:
         return NO_SUCCESS
@@ -103,10 +117,14 @@ def data_obstacle(release: Release, reach: Reach) -> str:
     def writes_data(name: str) -> bool:
         return any(_keeps_data(mount) for spec in release.versions(name) for mount in spec.mounts)
 
+    have_run = [name for name in changed if name not in (*reach.idle, *reach.unstarted)]
+    migrators = [name for name in have_run if release.has_new_program(name)]
+    databases = release.databases() if migrators else []
     obstacles = [
         *(f"the job {name} may have changed data" for name in changed if is_job(name) and name not in reach.idle),
         *(f"{name} has changed, and writes a volume" for name in changed if writes_data(name)),
         *(f"{name} {_REMOVED}" for name in removed if is_job(name) or writes_data(name)),
+        *(f"the new version of {migrators[0]} may have changed the data of {database}" for database in databases),
     ]
     return next(iter(obstacles), "")
 
@@ -114,6 +132,11 @@ def data_obstacle(release: Release, reach: Reach) -> str:
 def _keeps_data(mount: Mount) -> bool:
     """Whether the mount passes written data on to the next container, and that data must not be lost."""
     return bool(mount.source) and not (mount.read_only or mount.disposable or NO_DATA.fullmatch(mount.source))
+
+
+def _is_database(spec: WorkloadSpec) -> bool:
+    """Whether the service is a database server, by its image, its `x-skep` or its mounts. Redis is none."""
+    return is_database_server(spec.image) or bool(origin_of(spec).options.database or server_mounts(spec))
 
 
 def _is_job(spec: WorkloadSpec) -> bool:
