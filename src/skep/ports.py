@@ -56,6 +56,7 @@ from skep.model.swarm.stop_signals import StopTarget
 from skep.model.unsaved import FillPart, FillSize, LeftOut, Listing
 from skep.model.volume_backups.freezes import FreezeOrder, FreezeReport
 from skep.model.volume_backups.swaps import SwapAction, SwappedVolume, SwapReport
+from skep.model.volumes.owners import ImageFile, VolumeOwners
 
 Advance = Callable[[Phase], Awaitable[None]]
 """A callback that stores the phase that is about to start. Raises StaleTermError if this server may no longer act."""
@@ -166,6 +167,12 @@ class ContainerFileAccess(Protocol):
 
     async def is_empty(self, volume: str) -> bool:
         """Whether a volume has no entry, or does not exist."""
+
+    async def owners(self, volume: str, subpath: str = "") -> VolumeOwners:
+        """The permissions in a volume, or in a folder of it. Only the start of a large one is read."""
+
+    async def image_files(self, image: str, paths: Collection[str]) -> Mapping[str, ImageFile]:
+        """Those of the paths that an image on this engine has. Links are followed, and nothing of the image runs."""
 
     async def measure(self, parts: Sequence[tuple["Engine", FillPart]], limit_bytes: int) -> FillSize:
         """The room that a copy of the parts takes. It reads all their files, but ends once they exceed the limit."""
@@ -375,8 +382,8 @@ class Engine(Protocol):
     async def platforms(self, image: str) -> Sequence[str]:
         """The image's platforms (`linux/amd64`) from its registry, or from a local-only image; empty if unknown."""
 
-    async def pull_image(self, image: str, *, timeout_s: float) -> bool:
-        """Try to pull an image. False if no registry provided it in time."""
+    async def pull_image(self, image: str, *, timeout_s: float, login: str | None = None) -> bool:
+        """Try to pull an image. False if no registry provided it in time. `login` is as in `create_service`."""
 
     async def fetch_image(self, image: str) -> None:
         """Pull an image with this host's Docker credentials. Raises NoImageError with the registry's message if the

@@ -12,6 +12,7 @@ from skep.docker.engine import DockerEngine
 from skep.docker.node_image import Entry, example_entries
 from skep.model.errors import RejectedError, SkepError
 from skep.model.unsaved import FillPart, FillSize
+from skep.model.volumes.owners import OwnedFile, VolumeOwners
 from tests.e2e.stacks.test_outside_swarm import INIT
 from tests.e2e.waiting import eventually
 from tests.engines.debian import engine_programs
@@ -65,6 +66,30 @@ async def lab(host: HostEngine) -> AsyncIterator[Lab]:
     engine = DockerEngine(host.endpoint)
     yield Lab(host, engine)
     await engine.close()
+
+
+async def test_a_volume_shows_each_kind_of_permissions_once(lab: Lab) -> None:
+    volume, files = token_hex(4), lab.engine.container_files
+    assert await files.owners(volume) == VolumeOwners()
+    lab.ended("chmod 777 /v", f"--volume={volume}:/v")
+    top = OwnedFile(".", 0, 0, 0o777, is_folder=True)
+    assert await files.owners(volume) == VolumeOwners((top,), is_empty=True)
+    lab.ended("cd /v; mkdir a b; touch b/c; chown 7:8 b/c; ln -s / link", f"--volume={volume}:/v")
+    below = (OwnedFile("a", 0, 0, 0o755, is_folder=True), OwnedFile("b/c", 7, 8, 0o644, is_folder=False))
+    assert await files.owners(volume) == VolumeOwners((top, *below))
+    assert [file.path for file in (await files.owners(volume, "b")).files] == [".", "c"]
+    lab.ended("busybox truncate -s 1000G /v/holes", f"--volume={volume}:/v")
+    assert not (await files.owners(volume)).is_whole
+    lab.host.docker("container", "prune", "--force")
+    lab.host.docker("volume", "rm", volume)
+
+
+async def test_the_files_of_an_image_are_read_through_links_and_leave_nothing(lab: Lab) -> None:
+    image = lab.host.docker("commit", lab.ended("ln -s app/main.py /link; ln -s loop /loop"))
+    before = lab.host.docker("volume", "ls", "-q"), lab.host.docker("ps", "-aq")
+    found = await lab.engine.container_files.image_files(image, ["/link", "/app", "/missing", "/loop"])
+    assert (found.keys(), found["/link"].text, found["/app"].file.mode) == ({"/link", "/app"}, "code", 0o777)
+    assert (lab.host.docker("volume", "ls", "-q"), lab.host.docker("ps", "-aq")) == before
 
 
 async def test_an_ended_container_lists_its_layer_and_its_anonymous_volumes(lab: Lab) -> None:

@@ -12,6 +12,7 @@ from skep.model.docker.engine import Container, Volume, VolumeUse
 from skep.model.docker.images import unaliased
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.unsaved import SQLITE_COMPANIONS, FillPart, FillSize, LeftOut, ListedFile, Listing
+from skep.model.volumes.owners import ImageFile, VolumeOwners
 from skep.planner.unsaved.merging import Merge, MergeEntry, kind_of_file
 from tests.fakes.engine_calls import Calls
 from tests.fakes.kernel import Kernel
@@ -68,12 +69,16 @@ class TaskFiles:
     `refused` has the names of the files that no engine unpacks, and `file_bytes` is the size of each file.
     A trial copy takes `trial_s` for each.
     `trials` has the hosts and volumes of the trial copies that exist, and `writes_s` the times at which copies began.
+    `image_users` and `image_files` have the `USER` and the files of images by their IDs, and `owners` goes by volume.
     """
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self.image_volumes: dict[str, dict[str, bool]] = {}
         self.image_databases: dict[str, list[str]] = {}
+        self.image_users: dict[str, str] = {}
+        self.image_files: dict[str, dict[str, ImageFile]] = {}
+        self.owners: dict[str, VolumeOwners] = {}
         self.broken: set[str] = set()
         self.refused: set[str] = set()
         self.file_bytes = 1
@@ -191,6 +196,16 @@ class FakeContainerFiles(Calls):
         host = await self._reach()
         content = self._kernel.restic.content(host, volume) if self._kernel.restic else None
         return not (self._files.volume(host, volume) or (content and content.rows))
+
+    async def owners(self, volume: str, subpath: str = "") -> VolumeOwners:
+        host = await self._reach()
+        if host.name in self._files.broken:
+            raise RejectedError("the storage driver has failed")
+        return self._files.owners.get(volume, VolumeOwners()) if volume in host.volumes else VolumeOwners()
+
+    async def image_files(self, image: str, paths: Collection[str]) -> Mapping[str, ImageFile]:
+        await self._reach()
+        return {path: file for path, file in self._files.image_files.get(image, {}).items() if path in paths}
 
     async def measure(self, parts: Sequence[tuple[Any, FillPart]], limit_bytes: int) -> FillSize:
         files, _ = await self._merged(parts)

@@ -323,7 +323,8 @@ class LocalCalls(Calls):
         digests = (f"{name}@{digest}",) if digest else ()
         variables = host.kernel.image_variables.get(asked or id, {})
         has_check = id in host.kernel.checked_images
-        return Image(id, digests, (), host.image_volumes.get(name, ()), layers_of(id), variables, has_check)
+        found = Image(id, digests, (), host.image_volumes.get(name, ()), layers_of(id), variables, has_check)
+        return replace(found, user=host.kernel.probes.files.image_users.get(id, found.user))
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())
@@ -349,7 +350,7 @@ class LocalCalls(Calls):
             raise NotFoundError(f"No such image: {image}")
         await self._act("tag image", lambda host: host.images.__setitem__(name, held.id))
 
-    async def pull_image(self, image: str, *, timeout_s: float) -> bool:
+    async def pull_image(self, image: str, *, timeout_s: float, login: str | None = None) -> bool:
         name, _, asked = image.partition("@")
         digest = self._net.registry.get(name)
         if digest is None or asked not in ("", digest):

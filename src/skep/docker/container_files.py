@@ -1,23 +1,32 @@
-"""Lists the files of containers, and copies them into volumes, through the Engine's archives."""
+"""Lists the files of containers, volumes and images, and copies them into volumes, through the Engine's archives."""
 
 import posixpath
+import tarfile
 import uuid
-from collections.abc import Collection, Mapping, Sequence
-from contextlib import aclosing, suppress
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 from urllib.parse import quote
 
 import msgspec
 
-from skep.docker.archives import LISTED_BYTES_MAX, open_archive, require_readable
+from skep.docker.archives import LISTED_BYTES_MAX, ArchiveReader, open_archive, require_readable
 from skep.docker.connection import LIST_BYTES_MAX, Connection
 from skep.docker.data_volumes import MOUNT, create_helper
 from skep.docker.fill_archives import FillArchive
 from skep.model.databases.databases import is_within
 from skep.model.errors import NotFoundError, UnavailableError
+from skep.model.json import JsonObject
 from skep.model.unsaved import SQLITE_HEADER, FillPart, FillSize, LeftOut, ListedFile, Listing
+from skep.model.volumes.owners import ImageFile, OwnedFile, VolumeOwners
 from skep.piping import pipe
 from skep.ports import Engine
+
+OWNERS_BYTES_MAX = 256 * 2**20
+"""The part of a volume that is read for its permissions. An archive has them only between the files' contents."""
+
+_TEXT_BYTES_MAX = 2**20
+_LINKS_MAX = 8
 
 _ADDED = 1
 _DELETED = 2
@@ -64,16 +73,61 @@ class DockerContainerFiles:
         return Listing(tuple(files))
 
     async def is_empty(self, volume: str) -> bool:
-        if all(other.name != volume for other in await self._engine.volumes({})):
+        if not await self._exists(volume):
             return True
+        async with self._open_volume(volume, MOUNT) as reader:
+            await reader.next()
+            return await reader.next() is None
+
+    async def owners(self, volume: str, subpath: str = "") -> VolumeOwners:
+        if not await self._exists(volume):
+            return VolumeOwners()
+        first: dict[OwnedFile, OwnedFile] = {}
+        count = 0
+        async with self._open_volume(volume, posixpath.normpath(f"{MOUNT}/{subpath}")) as reader:
+            while info := await reader.next():
+                count += 1
+                if info.isdir() or info.isreg():
+                    first.setdefault(_owned("", info), _owned(info.name.partition("/")[2] or ".", info))
+                if reader.read_bytes + info.size > OWNERS_BYTES_MAX:
+                    return VolumeOwners(tuple(first.values()), is_whole=False)
+        return VolumeOwners(tuple(first.values()), is_empty=count == 1)
+
+    async def _exists(self, volume: str) -> bool:
+        return any(other.name == volume for other in await self._engine.volumes({}))
+
+    @asynccontextmanager
+    async def _open_volume(self, volume: str, path: str) -> AsyncIterator[ArchiveReader]:
+        """Read a volume through a helper that has it at MOUNT. This keeps no container of a service waiting."""
         helper = f"{volume}.reader-{uuid.uuid4().hex[:8]}"
         try:
             await create_helper(self._engine, helper, volume, {})
-            async with open_archive(self._engine, helper, MOUNT) as reader:
-                await reader.next()
-                return await reader.next() is None
+            async with open_archive(self._engine, helper, path) as reader:
+                yield reader
         finally:
             await self._engine.remove_container(helper)
+
+    async def image_files(self, image: str, paths: Collection[str]) -> Mapping[str, ImageFile]:
+        helper = f"skep-image-reader-{uuid.uuid4().hex[:8]}"
+        body: JsonObject = {"Image": image, "Entrypoint": ["unused"], "HostConfig": {"NetworkMode": "none"}}
+        try:
+            await self._engine.create_container(helper, body)
+            found = {path: await self._image_file(helper, path) for path in paths}
+        finally:
+            await self._engine.remove_container(helper)
+        return {path: file for path, file in found.items() if file}
+
+    async def _image_file(self, helper: str, path: str) -> ImageFile | None:
+        with suppress(NotFoundError):
+            for _ in range(_LINKS_MAX):
+                async with open_archive(self._engine, helper, path) as reader:
+                    if (info := await reader.next()) is None:
+                        break
+                    if not info.issym():
+                        content = await reader.start(min(info.size, _TEXT_BYTES_MAX))
+                        return ImageFile(_owned(".", info), content.decode(errors="replace"))
+                path = posixpath.join(posixpath.dirname(path), info.linkname)
+        return None
 
     async def measure(self, parts: Sequence[tuple[Engine, FillPart]], limit_bytes: int) -> FillSize:
         archive = FillArchive(parts)
@@ -111,6 +165,10 @@ class DockerContainerFiles:
         finally:
             with suppress(RuntimeError):  # the upload is still reading it, and its cancellation closes it
                 await chunks.aclose()
+
+
+def _owned(path: str, info: tarfile.TarInfo) -> OwnedFile:
+    return OwnedFile(path, info.uid, info.gid, info.mode & 0o777, info.isdir())
 
 
 def _filler(volume: str) -> str:

@@ -128,10 +128,10 @@ class ImageCalls(LookupCalls, HeldImageCalls):
         query = list(zip(("repo", "tag"), split_reference(name), strict=True))
         await self._http.act(f"tag image {image}", "POST", f"images/{quote(image)}/tag", query)
 
-    async def pull_image(self, image: str, *, timeout_s: float) -> bool:
+    async def pull_image(self, image: str, *, timeout_s: float, login: str | None = None) -> bool:
         try:
             async with asyncio.timeout(timeout_s):
-                await self._pull(image, (await self._http.credentials(image)).header)
+                await self._pull(image, login or (await self._http.credentials(image)).header)
         except TimeoutError:
             return False
         except (RejectedError, UnavailableError):

@@ -29,6 +29,7 @@ from skep.controller.source.observation import StackObserver
 from skep.controller.stacks.before_release import ReleaseBackups
 from skep.controller.stacks.deliveries import Deliveries
 from skep.controller.stacks.trials import DomainAccess
+from skep.controller.stacks.volume_users import VolumeUsers
 from skep.model.suggest import SiteKind
 
 
@@ -170,11 +171,20 @@ def _connect_deploy_gates(features: Features) -> None:
     release_backups = ReleaseBackups(
         features.objects.stacks, features.backups.policies, sets, core.pins.transfers, core.builds, core.clock
     )
+    volume_users = VolumeUsers(
+        features.objects.stacks,
+        core.pins,
+        core.world.static,
+        core.node_engines.if_known,
+        core.supervisor,
+        core.event_log,
+    )
     gates.append(features.objects.trials.gate)  # the domains that answer, before a backup stops any
     gates.append(release_backups.copies_gate)  # the copies of builds, which dumps and restores may run too
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore
     gates.append(features.sandboxes.rescues.gate)  # a rescue's restore
+    gates.append(volume_users.gate)  # the check that new users can write their volumes
     gates.append(features.urls.closed.gate)  # the closed routes, before any guarded router comes or goes
     gates.append(features.urls.holds.gate)  # the holds of requests, which the proxies read during the backup
     gates.append(release_backups.gate)  # the backup before a release

@@ -110,7 +110,7 @@ def _reach(
 def _has_started_nothing(tasks: Sequence[Task], record: Record, since_s: float) -> bool:
     """Whether Swarm has tried a release since this wall time, and no program of it has run, as without its image.
 
-    A task is new by its age or by its image, because clocks may differ. A plain Engine has no tasks, and proves nothing.
+    A task is new by its age or by its image, because clocks may differ. A plain Engine has no tasks.
     """
     new_image = record.image if record.image != record.settled_image else ""
     new = [task for task in tasks if task.created_s >= since_s or (new_image and same_image(task.image, new_image))]

@@ -28,7 +28,15 @@ from skep.controller.state.events import EventLog
 from skep.controller.state.records import RecordRepository
 from skep.controller.state.revisions import attribution, is_automatic, paused_by, stopped_by
 from skep.controller.state.specs import Author, SpecCatalog
-from skep.controller.state.stack_history import adopts, current_deploy, differs, good_releases, policy_of, stack_of
+from skep.controller.state.stack_history import (
+    adopts,
+    current_deploy,
+    differs,
+    good_releases,
+    policy_of,
+    resolves_tags,
+    stack_of,
+)
 from skep.controller.state.stack_workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.status.replica_views import Now
 from skep.controller.status.views import key_view
@@ -140,11 +148,6 @@ def _unless_changed(known: Stop | None, following: Stop | None, stored: Stop | N
 def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, ...]:
     """Return the stored conditions, if they are of the stack's newest generation."""
     return record.conditions if record.observed_generation == document.generation else ()
-
-
-def _resolves_tags(document: SpecDocument) -> bool:
-    """Whether the stack's newest deploy also looks up the tags that it does not change."""
-    return stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
 
 
 def _is_untried(workload: SpecDocument, record: Record) -> bool:
@@ -428,7 +431,7 @@ class StackReconciler:
             backup_note=saved_note(deploy),
             jobs_note=await self._jobs_note(document),
             closed_databases=self._databases.known(document),
-            keeps_images=not (_resolves_tags(document) or deploy.images or deploy.restores or deploy.reruns),
+            keeps_images=not (resolves_tags(document) or deploy.images or deploy.restores or deploy.reruns),
             failed_fills=failed_fills(self._workloads.fills(), views),
             vanished=removal_block(document.key.name) if has_vanished else "",
             generation=document.generation,
@@ -552,7 +555,7 @@ class StackReconciler:
             uid=f"{self._rng.getrandbits(64):016x}",
             adopt=adopts(document) or (document.adopt and before is not None),
             again=True,
-            resolve=image is not None or (_resolves_tags(document) and not deploy.restores),
+            resolve=image is not None or (resolves_tags(document) and not deploy.restores),
             owner=StackOwner(document.key.name, document.generation, image, created_in),
             rerun=service in deploy.reruns,
             stopped=document.stopped,

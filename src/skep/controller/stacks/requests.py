@@ -46,6 +46,7 @@ from skep.controller.state.site_pause import SitePause
 from skep.controller.state.specs import SpecCatalog, require_generation, with_revision
 from skep.controller.state.stack_history import (
     current_deploy,
+    resolves_tags,
     rollback_target,
     running_revisions,
     since_deletion,
@@ -60,7 +61,7 @@ from skep.model.backup_policy import AUTO, StackPolicy
 from skep.model.defaults import OLD_DEFAULTS, Defaults
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.remarks import Remark, Severity, as_notes
-from skep.model.spec import Key, Kind, Spec, StackSpec
+from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stacks.delivery import Delivery
 from skep.model.stacks.risks import Road, SentBuilds
 from skep.model.state import Deploy, Revision
@@ -562,14 +563,25 @@ class StackRequests:
 
     async def needs_set(self, document: SpecDocument) -> bool:
         """Whether the stored deploy, which has not begun, needs a backup. Raises NotReadyError if that is unknown."""
-        spec = stack_of(document.spec)
         images = self._images(PLAIN)
-        survey = await self._survey_stored(spec)
+        survey = await self.survey_of_deploy(document)
+        services = await replace(self.services, images=images).plan(survey, resolve=resolves_tags(document))
+        return bool(await self._at_risk(survey, services, images))
+
+    async def survey_of_deploy(self, document: SpecDocument) -> StackSurvey:
+        """Survey the stored deploy, which has not begun. Raises NotReadyError if its cluster is unreachable."""
+        survey = await self._survey_stored(stack_of(document.spec))
         if survey.unreachable:
             raise NotReadyError(survey.unreachable)
-        resolve = spec.resolve_image == "always" or document.resolve == document.generation
-        services = await replace(self.services, images=images).plan(survey, resolve=resolve)
-        return bool(await self._at_risk(survey, services, images))
+        return survey
+
+    async def next_image(self, document: SpecDocument, survey: StackSurvey, spec: WorkloadSpec) -> str:
+        """The reference that the stored deploy is about to pin a service to."""
+        service = origin_of(spec).service
+        if given := next((image for image in current_deploy(document).images if image.service == service), None):
+            return given.image
+        image = await self._images(PLAIN).choose(survey, spec, resolve=resolves_tags(document))
+        return image.reference or spec.image
 
     async def failed_release(self, document: SpecDocument) -> Deploy | None:
         """The release that the stack's next deploy fixes, if any."""

@@ -41,6 +41,7 @@ WARNING_REASONS = frozenset(
         "MaintenanceSkipped",
         "MaintenanceWarning",
         "VolumeNotWritable",
+        "UserUnchecked",
     }
 )
 """The reasons of events that are logged as warnings."""

@@ -41,6 +41,11 @@ def spared_sets(document: SpecDocument) -> frozenset[str]:
     return frozenset(id for deploy in deploys for id in (deploy.set_id, deploy.later_set_id) if id)
 
 
+def resolves_tags(document: SpecDocument) -> bool:
+    """Whether the stack's newest deploy also looks up the tags that it does not change."""
+    return stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
+
+
 def current_deploy(document: SpecDocument) -> Deploy:
     """The state of the newest generation's deploy."""
     return (document.history[0].deploy if document.history else None) or Deploy()

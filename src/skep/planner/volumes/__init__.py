@@ -14,6 +14,7 @@ Read `sites.py` first: it finds each volume's node from labels, stored pins and 
 - `paths.py` says what a `./path` becomes.
 - `new_paths.py` decides whether skep creates a path's volume, which every user can then write.
 - `unmounts.py` finds the changes of mounts that leave data behind, and `swaps.py` a renamed stack.
+- `users.py` finds the volumes that a service's new user cannot write.
 - `databases.py` finds the volumes that hold a database's files.
 - `changes.py` plans `skep volume pin` and `skep volume rm`.
 - `live_containers.py` lists the running containers, whose other files `planner/unsaved/` judges.

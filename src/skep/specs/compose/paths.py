@@ -339,7 +339,8 @@ class _Replacer:
         if _spreads(use.service) and _keeps_local_data(self._project.section("volumes", use.key)):
             return (
                 "would be another volume on each node, without a backup, because the service is global, or spreads its "
-                f"replicas by host ports or `placement`. Let them share a host. For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
+                "replicas by host ports or `placement`. Let them share a host. "
+                f"For a cache, {_declare(use, '{x-skep: {disposable: true}}')}"
             )
         return ""
 
