@@ -124,10 +124,10 @@ def rest(site: Site, server: Gitea, _: Customers) -> None:
 
 
 def push_broken(site: Site, server: Gitea, customers: Customers) -> None:
-    """The application exits at its start. A new stack in the same commit goes ahead."""
+    """The application cannot start. A new stack in the same commit goes ahead."""
     laptop, told, revisions = site.laptop, len(site.internet.told("problems")), len(history(site))
     text = (laptop.folder / "stacks/shop/compose.yaml").read_text()
-    laptop.write("stacks/shop/compose.yaml", text.replace("  web:\n", "  web:\n    command: sh -c 'exit 3'\n"))
+    laptop.write("stacks/shop/compose.yaml", text.replace("  web:\n", "  web:\n    command: /missing\n"))
     laptop.write("stacks/wiki/compose.yaml", WIKI)
     states = await_commit(site, server.push(laptop.folder, "Break the shop"), exits=1)
     assert states == {"proxy": "synced", "shop": "failed", "wiki": "synced"}

@@ -17,6 +17,8 @@ from tests.sim.stack_files import service, shop
 DATA = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
 NFS = DATA | {"VolumeOptions": {"DriverConfig": {"Options": {"type": "nfs", "device": ":/data"}}}}
 DB = service("db", Mounts=[DATA])
+TWICE = service("db", replicas=2, Mounts=[DATA])
+SPLIT = Pin("shop_data", "n1", "a", exempt="split")
 NODES = ("10.0.0.5", "Worker-1", "fd00::5")
 
 
@@ -46,7 +48,8 @@ def binding(*paths: str) -> StackService:
         (holdings(replace(DB, options=ServiceOptions(disposable=("shop_data",)))), ""),
         (holdings(service("db", Mounts=[NFS])), ""),
         (holdings(DB, pins={"shop_data": Pin("shop_data", "n1", "a", exempt="remote")}), ""),
-        (holdings(service("db", replicas=2, Mounts=[DATA]), to="offsite"), "volume shop_data of shop_db: its services"),
+        (holdings(TWICE, to="offsite"), "volume shop_data of shop_db: it has no backup yet"),
+        (holdings(TWICE, to="offsite", pins={"shop_data": SPLIT}), "volume shop_data of shop_db: its services"),
         (holdings(service("db", Mounts=[DATA | {"Source": ""}])), "volume /data of shop_db: it has no name"),
         (holdings(binding("/srv/site")), "bind mount /srv/site of shop_web"),
         (holdings(binding("/var/lib/docker/volumes/a/_data")), "bind mount"),
