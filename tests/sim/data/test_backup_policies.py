@@ -65,6 +65,7 @@ async def test_plans_name_a_missing_secret_and_the_list_shows_the_failure(shop: 
 async def test_new_policies_are_refused_and_stored_ones_are_not(shop: BackedUp):
     shop.set_policy(to="ofsite")
     shop.db["deploy"]["replicas"] = 2
+    shop.db["deploy"]["placement"]["max_replicas_per_node"] = 1
     with pytest.raises(InvalidError) as refused:
         await shop.send()
     path = f"volumes.{VOLUME}.x-skep.backup"

@@ -281,12 +281,17 @@ async def test_a_fill_that_cannot_go_on_is_a_problem_and_can_be_given_up(notes: 
     assert notes.seen() == {"/app/media/a": "1", "/app/media/b": "2"}
 
 
-@with_notes
-async def test_each_replica_gets_the_uploads_of_all(notes: Notes) -> None:
-    notes.web["deploy"] = {"replicas": 3}
-    await notes.deploy()
-    for number, container in enumerate(notes.files.running("shop_web")):
-        notes.files.write(container, f"/app/media/{number}", "x")
-    notes.mount()
-    await notes.deploy()
-    assert [len(notes.files.seen_by(container)) for container in notes.files.running("shop_web")] == [3, 3, 3]
+@pytest.mark.parametrize(("placement", "is_pinned"), [({}, True), ({"max_replicas_per_node": 2}, False)])
+def test_each_replica_gets_the_uploads_of_all(placement: dict[str, int], is_pinned: bool) -> None:
+    async def test(notes: Notes) -> None:
+        notes.web["deploy"] = {"replicas": 3, "placement": placement}
+        await notes.deploy()
+        for number, container in enumerate(notes.files.running("shop_web")):
+            notes.files.write(container, f"/app/media/{number}", "x")
+        notes.mount()
+        await notes.deploy()
+        containers = notes.files.running("shop_web")
+        assert [len(notes.files.seen_by(container)) for container in containers] == [3, 3, 3]
+        assert (len({container.host.name for container in containers}) == 1) == is_pinned
+
+    with_notes(test)()

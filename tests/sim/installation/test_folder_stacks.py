@@ -372,7 +372,7 @@ def test_the_plan_predicts_no_failure_for_a_repository_that_the_install_adds(lap
     volumes = {"data": {"x-skep": {"backup": {"to": "new"}}}}
     laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"]})
     assert "volume shop_data is backed up to new every day at 03:" in laptop.plan()
-    laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"replicas": 2}})
+    laptop.write("shop", top={"volumes": volumes}, db=WEB | {"volumes": ["data:/data"], "deploy": {"mode": "global"}})
     heading, fault = plan_stacks(laptop, laptop.read()).lines[1:]
     assert "would fail" in heading and "cannot back up" in fault
 

@@ -8,6 +8,7 @@ from skep.controller.stacks.service_changes import ServiceChange
 from skep.model.errors import InvalidError
 from skep.model.spec import StackSpec
 from skep.model.views.views import Caller, KeyView, StackPlanView
+from skep.model.volumes.owners import OwnedFile, VolumeOwners
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.sim.container_farm import Farm, farmed
@@ -66,6 +67,18 @@ def test_the_images_health_check_ends_no_migration() -> None:
         farm.world.behaviours["web:1"] = Behaviour(exits_after_s=100.0, exit_code=0, health="unhealthy")
         await deploy(farm, web("restart: 'no'"))
         assert (len(farm.made_s()), (await view(farm)).completed) == (1, 1)
+
+    farmed(body)
+
+
+def test_a_new_user_that_cannot_write_the_volume_replaces_no_container() -> None:
+    async def body(farm: Farm) -> None:
+        await deploy(farm, web("volumes: ['data:/data']") + "volumes: {data: {}}")
+        farm.world.probes.files.owners["shop_data"] = VolumeOwners((OwnedFile(".", 0, 0, 0o755, is_folder=True),))
+        await deploy(farm, web("volumes: ['data:/data']", "user: '1000'") + "volumes: {data: {}}")
+        [stack] = (one for one in await farm.sim.views() if one.name == "shop")
+        assert len(farm.made_s()) == 1
+        assert any("chown -hR 1000:0" in condition.message for condition in stack.conditions)
 
     farmed(body)
 

@@ -166,7 +166,8 @@ class VolumeUsers:
         """The engines that may have the service's volumes, by their hosts. No task starts on a dead one."""
         cluster = survey.cluster
         if survey.manager is None:
-            return {engine.name: self.static.engine(cluster.name, engine.source) for engine in cluster.engines}
+            alive = (engine for engine in cluster.engines if engine.answers)
+            return {one.hostname or one.source: self.static.engine(cluster.name, one.source) for one in alive}
         volumes = [mount.source for mount in change.service.mounts]
         data = await self.pins.read(cluster.name, survey.manager, volumes)
         pins = (site_of(data, volume).pin for volume in volumes)
