@@ -67,7 +67,7 @@ def test_the_release_waits_until_its_user_has_the_files(site: Laptop, tag: str, 
 
         write(site, stack, tag, source)
         told = " ".join(site.skep("deploy", stack, "--yes", exits=1).split())
-        hand_over, retry = re.findall("run `(.*?)`", told)
+        hand_over, retry = re.findall("run `(.*?)`", told.rpartition("skep: ")[2])
         assert f"` on {host.name}" in told
         assert hand_over in " ".join(site.skep("status", exits=None).split())
         site.skep(*shlex.split(retry)[1:], exits=1)
