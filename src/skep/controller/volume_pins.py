@@ -530,9 +530,7 @@ class Pins:
             return known
         data = self._without_old_copies(user.cluster, _after(data, {volume: None}), volume)
         seen = await self.look_for(user.cluster, volume, data.nodes)
-        others = (site_of(data, other) for other in linked(volume, specs)[0] - {volume})
-        is_beside_copies = any(site.state is VolumeState.SPLIT for site in others)
-        if not seen.remote and (len(seen.has) > 1 or is_beside_copies):
+        if not seen.remote and (len(seen.has) > 1 or await self._is_beside_copies(user.cluster, data, volume, specs)):
             return split_record(volume, data.nodes, seen.has)
         is_at_home = known is not None and not known.exempt and seen.has <= {known.node_id}
         found = known if known and is_at_home else await self._first_pin(user, data, volume, specs, seen)
@@ -544,6 +542,17 @@ class Pins:
         is_replaced = is_deploy and any(_will_mount(user, live) or user.replaces_tasks(live) for live in own)
         gets_constraint = not writers or (is_replaced and await self._may_gather(user, data))
         return replace(found, labelled=gets_constraint and not found.exempt)
+
+    async def _is_beside_copies(
+        self, cluster: str, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
+    ) -> bool:
+        """Whether a split volume that must share this one's node may still be on several."""
+        for other in sorted(linked(volume, specs)[0] - {volume}):
+            if site_of(data, other).state is VolumeState.SPLIT:
+                seen = await self.look_for(cluster, other, data.nodes)
+                if len(data.nodes) - len(seen.lacks) > 1:
+                    return True
+        return False
 
     async def _may_gather(self, user: VolumeUser, data: SwarmData) -> bool:
         """Whether the replicas may share a node, and all volumes that they mount so far are known to be only on one."""

@@ -98,6 +98,21 @@ async def test_a_new_volume_takes_no_replica_from_its_copy_of_another(shop):
 
 
 @with_repository
+async def test_volumes_are_pinned_once_their_other_copies_are_gone(shop):
+    shop.file["volumes"]["more"] = {}
+    shop.db["volumes"].append("more:/more")
+    await adopt(shop, on_one_node=False)
+    spare = shop.workers[-1]
+    shop.set_node(spare, availability="drain")
+    await shop.sim.clock.sleep(60)
+    spare.host.volumes.clear()
+    shop.set_node(spare, availability="active")
+    await release(shop)
+    assert [*shop.pins()] == await saved(shop) == [VOLUME, "shop_more"]
+    assert shop.runs_on() == 2 * shop.copies()
+
+
+@with_repository
 async def test_a_single_writer_takes_no_replica_from_its_copy(shop):
     await adopt(shop, on_one_node=False)
     await shop.pin_apart(VOLUME)
