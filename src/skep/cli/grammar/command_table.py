@@ -748,7 +748,7 @@ COMMANDS = (
             switch("no_watch", "--no-watch", help="End once the new version serves. The server goes on watching it."),
             switch("overwrite", "--overwrite", help="Go ahead although the hosts have a newer copy of the folder."),
             switch("adopt", "--adopt", help="Take over running services of these stacks."),
-            switch("prune", "--prune", help="Remove the services that are no longer in the stacks' files."),
+            switch("prune", "--prune", help="Also remove orphaned services, and all others before the rollout."),
             *FOLDER_DEPLOYS,
         ],
         client=False,

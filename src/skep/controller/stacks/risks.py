@@ -207,11 +207,11 @@ def _unmounts(survey: StackSurvey, folder: FolderVolumes) -> list[Unmount]:
         else:
             lost += lost_by_renaming([spec for spec in left if spec.name not in wanted], new, mounted)
     ending = {*wanted, *survey.pruned()}
-    staying = (spec for spec in (*survey.stored_workloads(), *running.values()) if spec.name not in ending)
-    mounted.update(mount.source for spec in staying for mount in spec.mounts)
-    told = {unmount.volume for unmount in lost}
     ended = (spec for name, spec in running.items() if name in ending)
-    return [*lost, *dropped_volumes(ended, survey.workloads, mounted | told)]
+    dropped = [*dropped_volumes(ended, survey.workloads, mounted | {unmount.volume for unmount in lost})]
+    others = (*survey.stored_workloads(), *running.values()) if dropped else ()
+    kept = {mount.source for spec in others if spec.name not in ending for mount in spec.mounts}
+    return [*lost, *(unmount for unmount in dropped if unmount.volume not in kept)]
 
 
 def _second_writers(survey: StackSurvey) -> Iterator[Risk]:
