@@ -171,6 +171,7 @@ def test_no_consent_is_stored(roads: Roads) -> None:
 def test_a_failed_search_offers_no_loss_and_more_replicas_need_none(roads: Roads) -> None:
     roads.start(Road.INSTALL, guarded("web:1"))
     break_searches(roads)
+    assert not roads.send(Road.INSTALL, stack("", "web:1", deploy={"replicas": 2}, ports=["80:80"])).has_succeeded
     assert roads.send(Road.INSTALL, stack("", "web:1", deploy={"replicas": 2})).has_succeeded
     blocked = roads.send(Road.INSTALL, guarded("web:2"))
     assert not blocked.has_succeeded and "Try again" in blocked.told and not losses_in(blocked.told)

@@ -255,8 +255,9 @@ def _grown_services(survey: StackSurvey) -> Iterator[str]:
         own = survey.own_workload(spec.name)
         if not (live and old and own and live.labels.get(UID_LABEL) == own.uid):
             continue
-        has_same_tasks = origin_of(old).body["TaskTemplate"] == origin_of(spec).body["TaskTemplate"]
-        if has_same_tasks and max(old.count, replicas_of(live.spec)) < spec.count:
+        origin = origin_of(old)
+        grown = replace(origin, body={**origin.body, "Mode": {"Replicated": {"Replicas": spec.count}}})
+        if grown == origin_of(spec) and max(old.count, replicas_of(live.spec)) < spec.count:
             yield spec.name
 
 
