@@ -87,8 +87,10 @@ async def test_a_volume_shows_each_kind_of_permissions_once(lab: Lab) -> None:
 async def test_the_files_of_an_image_are_read_through_links_and_leave_nothing(lab: Lab) -> None:
     image = lab.host.docker("commit", lab.ended("ln -s app/main.py /link; ln -s loop /loop"))
     before = lab.host.docker("volume", "ls", "-q"), lab.host.docker("ps", "-aq")
-    found = await lab.engine.container_files.image_files(image, ["/link", "/app", "/missing", "/loop"])
+    found = await lab.engine.container_files.image_files(image, ["/link", "/app", "/missing"])
     assert (found.keys(), found["/link"].text, found["/app"].file.mode) == ({"/link", "/app"}, "code", 0o777)
+    with pytest.raises(SkepError):
+        await lab.engine.container_files.image_files(image, ["/loop"])
     assert (lab.host.docker("volume", "ls", "-q"), lab.host.docker("ps", "-aq")) == before
 
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from skep.model.spec import Key
 from skep.model.views.views import Caller
+from skep.model.views.volume_views import VolumeRequest
 from tests.fakes.restic import REPOSITORY
 from tests.sim.data.backed_up import CLUSTER, BackedUp, with_repository
 from tests.sim.database import VOLUME
@@ -119,6 +120,12 @@ async def test_a_single_writer_takes_no_replica_from_its_copy(shop):
     shop.file["services"]["worker"] = {"image": "web:1", "command": "work", "volumes": ["data:/data"]}
     await release(shop)
     assert (len(set(shop.runs_on())), shop.pins()) == (2, ())
+    assert "copies that no backup has" in (await shop.problems())["NotPinned"].cause
+    await shop.core.lifecycle.carry_out("stop", Key.parse("stack/shop"), ["db"], Caller("ann"))
+    await shop.sim.clock.sleep(30)
+    await shop.core.volumes.pin(VolumeRequest(VOLUME, "ann", accepted_losses=(VOLUME,)), *shop.labelled())
+    await shop.core.lifecycle.carry_out("start", Key.parse("stack/shop"), ["db"], Caller("ann"))
+    assert ([*await shop.problems()], shop.runs_on()) == (["UnsavedCopy"], 2 * shop.labelled())
 
 
 @with_repository

@@ -255,10 +255,11 @@ def service_pins(
     own = [site for site in sites if live and site.volume in pinned_by(spec)]
     strayed = [_left_behind(spec, site) for site in own if site.state is VolumeState.LEFT_BEHIND]
     loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(spec, site)]
+    copied = [_has_other_copies(site) for site in own if _runs_beside_pin(spec, site, constrained)]
     return ServicePins(
         kept=kept_volumes(spec),
         due=tuple(site.volume for site in due),
-        trouble=next(iter((*blocked, *absent, *strayed, *loose)), None),
+        trouble=next(iter((*blocked, *absent, *strayed, *copied, *loose)), None),
         hold=blocked[0].cause if blocked else "",
     )
 
@@ -287,6 +288,12 @@ def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[s
 def _is_loose(spec: WorkloadSpec, site: VolumeSite) -> bool:
     """Whether the volume's node is known, but nothing keeps the service there."""
     return site.pin is not None and not site.pin.exempt and spec.name in site.unpinned
+
+
+def _runs_beside_pin(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
+    """Whether the volume has its label, while replicas without the constraint write it on other nodes too."""
+    is_apart = spec.name in site.services and spec.name not in site.unpinned and site.volume not in constrained
+    return is_apart and site.pin is not None and site.pin.labelled
 
 
 def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_bound: bool) -> VolumeTrouble | None:
@@ -345,6 +352,18 @@ def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
         f"{who}started on node {new} without the data of volume {volume}, which is on node {old}",
         f"Both copies are kept. Return to the data with `{suggest.pin_with_loss(volume, old)}`, or keep the new "
         f"copy with `{suggest.pin_with_loss(volume, new)}`.",
+    )
+
+
+def _has_other_copies(site: VolumeSite) -> VolumeTrouble:
+    assert site.pin is not None
+    node = site.pin.node_name
+    pin = suggest.pin_with_loss(site.volume, node)
+    return VolumeTrouble(
+        ConditionType.UNPINNED,
+        "NotPinned",
+        f"volume {site.volume} is pinned to node {node}, but replicas on other nodes write copies that no backup has",
+        f"Copy their files to {node}. Then stop the service, run `{pin}`, and start it.",
     )
 
 
