@@ -546,6 +546,9 @@ class HostControl(Protocol):
         RejectedError if the `reboot` of an earlier call has failed. The next call then tries again.
         """
 
+    async def keep_at_shutdown(self, endpoint: str, names: Mapping[str, str]) -> bool:
+        """Replace the list of the host's shutdown hook: the new names of containers, by ID. False if it has no hook."""
+
 
 @runtime_checkable
 class ReadsHosts(Protocol):

@@ -58,6 +58,7 @@ class System:
     rebooting_from: str = ""
     failed_reboot: str = ""
     has_systemd: bool = True
+    shutdown_list: Mapping[str, str] = field(default_factory=dict)
     freeze_faults: list[FreezeReport] = field(default_factory=list)
     watch_s: float = 0.0
     freezes: dict = field(default_factory=dict)
@@ -160,6 +161,11 @@ class FakeHostControl(FakeLogins):
         self._may_break(self._kernel.faults.refuse)
         self._reboot(host, system, boot_id)
         self._may_break(self._kernel.faults.lose)
+
+    async def keep_at_shutdown(self, endpoint: str, names: Mapping[str, str]) -> bool:
+        _, system = await self._log_in(endpoint)
+        system.shutdown_list = names if system.has_systemd else {}
+        return system.has_systemd
 
     def _reboot(self, host: Host, system: System, wanted: str) -> None:
         if wanted != boot_id(host):

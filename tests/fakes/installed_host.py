@@ -223,6 +223,10 @@ class FakeHost:
         async with self._operation("remove_kept_logs"):
             self.change(log_keeper=None)
 
+    async def add_shutdown_hook(self) -> None:
+        async with self._operation("add_shutdown_hook"):
+            self.change(has_shutdown_hook=True)
+
     async def install_python(self) -> None:
         async with self._operation("install_python"):
             self.change(has_python=True)
@@ -350,6 +354,7 @@ class FakeHost:
         async with self._operation("remove"):
             self._remove_server()
             self.change(stamp=None, authorized=frozenset(), is_moving=False, firewall=HostFirewall(), log_keeper=None)
+            self.change(has_shutdown_hook=False)
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:
         async with self._operation("image_ids", needs_lock=False):

@@ -79,6 +79,16 @@ async def test_a_keeper_of_logs_needs_no_docker_and_leaves_no_trace(bed: Bed) ->
             assert (await host.examine()).log_keeper is None
 
 
+async def test_a_shutdown_hook_needs_no_docker_and_is_removed_with_skep(bed: Bed) -> None:
+    host = bed.host
+    async with host.lock("ann"):
+        for _ in range(2):
+            await host.add_shutdown_hook()
+            assert (await host.examine()).has_shutdown_hook
+        await host.remove()
+        assert not (await host.examine()).has_shutdown_hook
+
+
 async def test_a_firewall_is_tried_kept_and_removed(bed: Bed) -> None:
     host = bed.host
     wide = FirewallTable(merged(("192.0.2.11", "192.0.2.12", "10.1.0.0/24", "2001:db8::1")), (2377, 7946), (4789,))

@@ -162,6 +162,7 @@ STRINGS = {
         "installation/hosts/firewall.py:_UNIT_TEXT",
         "installation/hosts/log_keeper.py:_UNIT_TEXT",
         "installation/hosts/server_access.py:_host_block",
+        "installation/hosts/shutdown_hook.py:_DROP_IN_TEXT",
         "installation/projects/journal.py:__init__",
         "installation/proxy_stack.py:_STACK",
         "installation/sandbox_sketch.py:_HEADING",

@@ -18,7 +18,7 @@ from skep.cli.forward import container_port
 from skep.cli.inputs import host_visits
 from skep.controller.groups.machine_login import READ_OUTPUT, with_login
 from skep.docker import node_image
-from skep.installation.hosts import build_watch, engine_socket, link_probe, passphrases, scripts
+from skep.installation.hosts import build_watch, engine_socket, link_probe, passphrases, scripts, shutdown_hook
 from skep.installation.hosts.ssh_host import SshHost
 from skep.model.app_jobs import AppRole
 from skep.model.databases.databases import KNOWN_RECIPES, SERVERS
@@ -111,6 +111,7 @@ def _nested() -> list[Script]:
         Script("link-probe", _between(link_probe.PROBE_LINKS, "sh -c '", "'")),
         Script("runner", host_control._RUNNER),
         Script("sets", _between(app_requests.COMMAND_SCRIPT, "sh -c '", "'")),
+        Script("shutdown-hook", shutdown_hook.HOOK),
         *_command("ssh", connections._NO_LOGIN[-1].removeprefix("ProxyCommand=")),
         Script("unit-settings", _between(scripts.EXAMINE, "<<'END'\n", "END\n"), "bash"),
     ]
@@ -209,6 +210,7 @@ async def _installation(folder: Path) -> list[Script]:
     await ssh.record(host.wait_until_up(timeout_s=0), "")
     for call in (
         host._run("read the store's key", scripts.CHECKSUM, file=WORDS),
+        host.add_shutdown_hook(),
         host.authorize([]),
         host.builder_disk([WORDS]),
         host.examine_briefly(),
@@ -252,6 +254,7 @@ async def _maintenance() -> list[Script]:
         control.forget(endpoint, "id"),
         control.forwarding(endpoint),
         control.image_disk(endpoint),
+        control.keep_at_shutdown(endpoint, {WORDS: WORDS}),
         control.read(endpoint, "true", [WORDS]),
         control.reboot(endpoint, WORDS),
         control.start(endpoint, "id", WORDS),

@@ -84,6 +84,7 @@ class StepRunner:
             Act.INSTALL_GIT: self._install_git,
             Act.KEEP_LOGS: self._keep_logs,
             Act.REMOVE_LOGS: self._remove_logs,
+            Act.ADD_HOOK: self._add_hook,
             Act.REMOVE_SOURCE: self._remove_source,
             Act.CHECK: self._check,
             Act.TRY_BACKUP: self._try_backup,
@@ -287,7 +288,7 @@ class StepRunner:
         await self.hosts[address].remove_server()
         await self._examine(address)
 
-    # --- Logs
+    # --- Logs, and the shutdown hook
 
     async def _keep_logs(self, _: InstallStep, address: str) -> None:
         """Start a host's keeper. A failure must not stop a release or a rebuild, and the next install tries again."""
@@ -301,6 +302,15 @@ class StepRunner:
     async def _remove_logs(self, _: InstallStep, address: str) -> None:
         self._report(address, "removing the kept logs")
         await self.hosts[address].remove_kept_logs()
+
+    async def _add_hook(self, _: InstallStep, address: str) -> None:
+        """Add a host's shutdown hook. As with the logs, a failure is only a warning."""
+        self._report(address, "adding the shutdown hook")
+        try:
+            await self.hosts[address].add_shutdown_hook()
+        except RejectedError as error:
+            loss = "a reboot deletes its data outside volumes"
+            self._note(address, f"warning: {loss}. Fix this, and run `skep install` again: {error}")
 
     # --- The Swarm's members
 

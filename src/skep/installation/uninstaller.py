@@ -102,6 +102,8 @@ class Uninstaller:
             yield f"{OPEN_PORTS}: {named(guarded)}"
         if keeping := [host for host in self.visit.own if host.log_keeper]:
             yield f"{REMOVE_LOGS}: {named(keeping)}"
+        if hooked := [host for host in self.visit.own if host.has_shutdown_hook]:
+            yield f"remove Docker's hook, so that a reboot deletes data outside volumes: {named(hooked)}"
         yield from (f"skip {about(address, why)}" for address, why in self.visit.silent.items())
 
     def _state_notes(self) -> Iterator[str]:

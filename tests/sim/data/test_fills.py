@@ -138,6 +138,22 @@ async def test_a_power_cut_does_not_erase_the_find(notes: Notes) -> None:
 
 
 @with_notes
+async def test_a_container_that_its_host_has_renamed_stays_kept_however_short_its_life(notes: Notes) -> None:
+    notes.write(a="1")
+    first = await notes.crash(after_s=90)
+    notes.write(b="2")
+    second = notes.container
+    await notes.project.core._core.finds.look(next(iter(notes.project.core._core.unsaved.documents.known)))
+    second.name = f"{KEPT_PREFIX}shop_web-{second.id[:12]}"
+    await notes.crash()
+    await notes.sleep(600)
+    notes.mount()
+    await notes.deploy()
+    assert (notes.seen(), notes.kept()) == ({"/app/media/a": "1", "/app/media/b": "2"}, [])
+    assert not any(notes.files.containers[id].name.startswith(KEPT_PREFIX) for id in (first, second.id))
+
+
+@with_notes
 async def test_a_container_that_is_gone_is_reported_as_a_loss(notes: Notes) -> None:
     notes.write(a="1")
     await notes.sleep(60)

@@ -347,6 +347,7 @@ class Site:
             assert (state.stamp and state.stamp.serial) == (marker.serial if is_listed else None)
             assert {key.address for key in state.authorized} == set(self.managers if is_listed else ())
             assert state.has_source == (bool(self.source) and address in self.managers)
+            assert state.has_shutdown_hook == is_listed
             assert state.log_keeper == (LogKeeper(self.log_days) if is_listed and self.log_days else None)
             assert state.firewall.exists == bool(is_listed and self.firewall.is_on)
             if table := state.firewall.live:

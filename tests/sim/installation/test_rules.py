@@ -46,6 +46,7 @@ def test_a_dry_run_shows_the_plan_and_only_examines() -> None:
         f"install Python, and upload skep 1.0.0 (build first): {A}, {B}, {C}",
         f"keep the containers' logs for 14 days: {A}, {B}, {C}",
         f"install Python, and keep the containers' logs for 14 days: {D}",
+        f"add a hook to Docker, so that a reboot keeps data outside volumes: {A}, {B}, {C}, {D}",
         f"start skep's server: {A}",
         f"install Docker, and form a new Swarm: {A}, {B}, {C}",
         f"install Docker, and join the Swarm as a worker: {D}",

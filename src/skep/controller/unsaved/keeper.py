@@ -67,12 +67,16 @@ class Keeper:
 
     async def _follow_ended(self, engine: Engine | None, find: Find, task: Task | None, finds: Sequence[Find]) -> Find:
         lost = replace(find, state=FindState.LOST, ended_s=self._clock.wall_s())
+        container = await engine.container(find.container) if engine else None
+        is_running = container is not None and container.state in ("running", "paused")
+        if container and container.name == kept_name(find):  # by its host's shutdown hook, so Swarm never deletes it
+            kept = replace(lost, state=FindState.KEPT, is_given_up=keeping.was_meant(find, task))
+            return find if is_running else kept
         if keeping.was_meant(find, task):
             return lost
         if engine is None or not keeping.is_worth_keeping(find, task, finds):
             return replace(lost, is_given_up=engine is not None and keeping.is_short_lived(find, task))
-        container = await engine.container(find.container)
-        if container and container.state in ("running", "paused"):  # its node has yet to stop it
+        if is_running:  # its node has yet to stop it
             return find
         is_kept = await _rename(engine, find.container, kept_name(find))
         return replace(lost, state=FindState.KEPT if is_kept else FindState.LOST, is_given_up=False)

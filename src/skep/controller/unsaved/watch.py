@@ -9,6 +9,7 @@ from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.loop.alarm import Alarm
 from skep.controller.unsaved.finds import Finds
 from skep.controller.unsaved.keeper import Keeper
+from skep.controller.unsaved.shutdown_lists import ShutdownLists
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.views.overview import ProblemView
 from skep.planner.unsaved.keeping import as_shown
@@ -51,6 +52,7 @@ class UnsavedWatch:
         self,
         finds: Finds,
         keeper: Keeper,
+        shutdown_lists: ShutdownLists | None,
         clusters: ClusterRegistry,
         clock: Clock,
         publish: Callable[[str, Sequence[ProblemView]], None],
@@ -60,6 +62,7 @@ class UnsavedWatch:
         self._finds = finds
         self._records = finds.records
         self._keeper = keeper
+        self._shutdown_lists = shutdown_lists
         self._clusters = clusters
         self._clock = clock
         self._publish = publish
@@ -82,7 +85,8 @@ class UnsavedWatch:
                 await self._keeper.follow(cluster, specs)
             record = await self._records.of(cluster)
             shown = (as_shown(find, specs.get(find.service), record.fills) for find in record.finds)
-            problems += unsaved_problems(cluster, filter(None, shown), record.fills)
+            hooked = self._shutdown_lists.hooked_nodes(cluster) if self._shutdown_lists else ()
+            problems += unsaved_problems(cluster, filter(None, shown), record.fills, hooked)
         self._publish("mounts", problems)
         has_finds = any(record.finds for record in self._records.documents.known.values())
         return self._clock.wall_s() + FOLLOW_S if has_finds else math.inf

@@ -20,6 +20,7 @@ from cryptography import x509
 from skep.installation.hosts.firewall import host_firewall, swarm_traffic
 from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.log_keeper import log_keeper
+from skep.installation.hosts.shutdown_hook import has_shutdown_hook
 from skep.installation.hosts.server_access import authorized_in, bare_key
 from skep.installation.package_index import hide_logins
 from skep.model.doctor.encryption import ENCRYPTED_OPTION
@@ -93,6 +94,7 @@ def host_state(address: str, user: Facts, root: Facts) -> HostState:
         firewall=host_firewall(root),
         traffic=swarm_traffic(root),
         log_keeper=log_keeper(root),
+        has_shutdown_hook=has_shutdown_hook(root),
     )
 
 

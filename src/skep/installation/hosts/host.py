@@ -104,6 +104,11 @@ class Host(Protocol):
     async def remove_kept_logs(self) -> None:
         """Remove the keeper and its files. Docker's own logs stay."""
 
+    # --- The shutdown hook
+
+    async def add_shutdown_hook(self) -> None:
+        """Install or replace the hook that keeps containers with data when Docker stops. This restarts nothing."""
+
     # --- The server
 
     async def install_python(self) -> None:
@@ -167,7 +172,7 @@ class Host(Protocol):
         """
 
     async def remove(self) -> None:
-        """Remove the server, the managers' keys, the firewall, the kept logs and the stamp. The Swarm stays."""
+        """Remove the server, the managers' keys, the firewall, the kept logs, the hook and the stamp. The Swarm stays."""
 
     # --- Images, which need no lock
 

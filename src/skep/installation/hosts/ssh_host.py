@@ -15,7 +15,7 @@ from pathlib import Path
 
 import msgspec
 
-from skep.installation.hosts import build_watch, facts, firewall, log_keeper, scripts, server_access
+from skep.installation.hosts import build_watch, facts, firewall, log_keeper, scripts, server_access, shutdown_hook
 from skep.installation.hosts.engine_socket import engine_socket
 from skep.installation.hosts.host import UP_S, Host, LockedError
 from skep.installation.hosts.link_probe import PROBE_LINKS, read_links
@@ -231,7 +231,7 @@ class SshHost:
         raise LockedError(self.address, holder, self._silence_s)
 
     async def examine(self, peers: Collection[str] = ()) -> HostState:
-        script = scripts.EXAMINE + firewall.EXAMINE + log_keeper.EXAMINE
+        script = scripts.EXAMINE + firewall.EXAMINE + log_keeper.EXAMINE + shutdown_hook.EXAMINE
         output = await self._run("examine it", script, peers=" ".join(peers))
         try:
             root_facts = facts.encoded_facts(output)
@@ -296,6 +296,11 @@ class SshHost:
 
     async def remove_kept_logs(self) -> None:
         await self._change("remove the kept logs", log_keeper.REMOVE)
+
+    # --- The shutdown hook
+
+    async def add_shutdown_hook(self) -> None:
+        await self._change("add the shutdown hook", shutdown_hook.INSTALL)
 
     # --- The server
 
@@ -380,7 +385,8 @@ class SshHost:
         await self._change("remove the server", scripts.REMOVE_SERVER)
 
     async def remove(self) -> None:
-        script = scripts.REMOVE_SERVER + scripts.AUTHORIZE + firewall.REMOVE + log_keeper.REMOVE + scripts.FORGET
+        units = firewall.REMOVE + log_keeper.REMOVE + shutdown_hook.REMOVE
+        script = scripts.REMOVE_SERVER + scripts.AUTHORIZE + units + scripts.FORGET
         await self._change("remove skep", script, lines="")
 
     async def image_ids(self, images: Collection[str]) -> Mapping[str, str]:

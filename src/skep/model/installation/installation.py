@@ -207,6 +207,7 @@ class HostState:
     firewall: HostFirewall = field(default_factory=HostFirewall)
     traffic: SwarmTraffic = field(default_factory=SwarmTraffic)
     log_keeper: LogKeeper | None = None
+    has_shutdown_hook: bool = False
 
     @property
     def address(self) -> str:

@@ -23,6 +23,7 @@ class Act(Enum):
     INSTALL_GIT = auto()
     KEEP_LOGS = auto()
     REMOVE_LOGS = auto()
+    ADD_HOOK = auto()
     CHECK = auto()
     TRY_BACKUP = auto()
     REVIVE = auto()
@@ -93,6 +94,8 @@ def plan_install(survey: InstallationSurvey, *, machines_differ: bool = False, m
     source = survey.wanted.source
     work = _step(Act.INSTALL_GIT, (host for host in survey.managers if source and not host.has_git), store)
     work += _log_steps(survey, store)
+    unhooked = (host for host in survey.listed if host.has_systemd and not host.has_shutdown_hook)
+    work += _step(Act.ADD_HOOK, unhooked, store)
     work += _server_steps(survey, servers, store, tries_logins=must_join or bool(_locked_out(survey)))
     if added or (must_join and not has_leavers):
         work += _step(Act.JOIN, servers, store)

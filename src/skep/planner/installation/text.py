@@ -20,6 +20,7 @@ REMOVE_LOGS = "delete the kept logs, and keep no more"
 
 _TEXTS = {
     Act.REMOVE_LOGS: REMOVE_LOGS,
+    Act.ADD_HOOK: "add a hook to Docker, so that a reboot keeps data outside volumes",
     Act.RESET: "remove the server that has no Swarm, and set its state aside",
     Act.GRANT: "set up the managers' SSH keys and logins",
     Act.INSTALL_GIT: "install git, with an SSH client and CA certificates",
@@ -55,9 +56,9 @@ def plan_lines(survey: InstallationSurvey, plan: InstallPlan, *, has_other_work:
 def short_plan(survey: InstallationSurvey, plan: InstallPlan) -> dict[str, list[str]]:
     """The `plan_lines` below a heading that names the hosts. Only a change of fewer hosts names its own.
 
-    Every new Swarm needs keys, logs and servers, so its plan leaves those steps out. Empty if no host changes.
+    Every new Swarm needs keys, logs, hooks and servers, so its plan leaves those steps out. Empty if no host changes.
     """
-    implied = (Act.GRANT, Act.KEEP_LOGS, Act.START) if survey.founds else ()
+    implied = (Act.GRANT, Act.KEEP_LOGS, Act.ADD_HOOK, Act.START) if survey.founds else ()
     changes = [(text, hosts) for act, text, hosts in _shared_changes(survey, plan) if act not in implied]
     changed = dict.fromkeys(address for _, hosts in changes for address in hosts)
     lines = [text if {*hosts} == changed.keys() else f"{text}: {', '.join(hosts)}" for text, hosts in changes]

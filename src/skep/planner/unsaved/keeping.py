@@ -12,6 +12,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.unsaved import Fill, Find, FindState
 from skep.planner.render.anonymous_volumes import clean_path
 from skep.planner.unsaved.data_folders import may_lose, takes
+from skep.planner.unsaved.texts import kept_name
 
 SHORT_LIFE_S = 60.0
 """A container that fails sooner is part of a crash loop, and is not kept beside an earlier one."""
@@ -24,6 +25,15 @@ LOST_S = 86_400.0
 
 SUCCESSOR_S = 180.0
 """The time for which a find that was given up stays a problem. This lasts until the first search of a successor."""
+
+
+def shutdown_list(finds: Iterable[Find], node_id: str) -> dict[str, str]:
+    """The names that the node's shutdown hook must give its containers, by ID.
+
+    A find that was given up counts too, since the command that was allowed to end its container may have failed.
+    """
+    own = (find for find in finds if find.node_id == node_id and find.state is FindState.RUNNING)
+    return {find.container: kept_name(find) for find in own}
 
 
 def was_meant(find: Find, task: Task | None) -> bool:

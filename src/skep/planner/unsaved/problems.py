@@ -1,8 +1,8 @@
-"""The problems of data outside volumes. No guard stops a crash or a reboot, so a user must hear of such data early."""
+"""The problems of data outside volumes. No backup has such data, so a user must hear of it early."""
 
 import posixpath
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from skep.model.databases.databases import is_within
 from skep.model.unsaved import Fill, Find, FindState
@@ -13,8 +13,13 @@ from skep.planner.unsaved.keeping import KEPT_MAX
 from skep.planner.unsaved.reports import is_taken
 
 
-def unsaved_problems(cluster: str, finds: Iterable[Find], fills: Sequence[Fill]) -> Iterator[ProblemView]:
-    """For each service, one problem for its data, one for its kept containers, and one for its last loss."""
+def unsaved_problems(
+    cluster: str, finds: Iterable[Find], fills: Sequence[Fill], hooked: Collection[str]
+) -> Iterator[ProblemView]:
+    """For each service, one problem for its data, one for its kept containers, and one for its last loss.
+
+    `hooked` are the IDs of the nodes whose hosts have a working shutdown hook.
+    """
     by_service: dict[str, list[Find]] = {}
     for find in sorted(finds, key=lambda find: find.created_s, reverse=True):
         by_service.setdefault(find.service, []).append(find)
@@ -23,7 +28,8 @@ def unsaved_problems(cluster: str, finds: Iterable[Find], fills: Sequence[Fill])
         lost = [find for find in own if find.state is FindState.LOST]
         kept = [find for find in own if find.state is FindState.KEPT]
         if present := running or lost:
-            yield _unsaved(cluster, present[0], fills)
+            is_hooked = all(find.node_id in hooked for find in present)
+            yield _unsaved(cluster, present[0], fills, is_hooked=is_hooked)
         if kept:
             yield _kept(cluster, kept, fills)
         if unmeant := [find for find in lost if not find.is_given_up]:
@@ -54,10 +60,11 @@ def _awaited_fill(find: Find, fills: Sequence[Fill]) -> str:
     return f"Add no further mount: the data is safe once a deploy has filled volume {volumes}"
 
 
-def _unsaved(cluster: str, find: Find, fills: Sequence[Fill]) -> ProblemView:
+def _unsaved(cluster: str, find: Find, fills: Sequence[Fill], *, is_hooked: bool) -> ProblemView:
     """The problem of a named volume that an anonymous one covers, or else of the service."""
     remedy = _awaited_fill(find, fills) or texts.remedy(find)
-    advice = f"No backup has the data, and a plain reboot deletes it. {remedy}."
+    reboot = "" if is_hooked else ", and a plain reboot deletes it"
+    advice = f"No backup has the data{reboot}. {remedy}."
     if not find.covered:
         has_database = any(folder.kind == "database" for folder in find.folders)
         return _problem(cluster, find, "UnsavedDatabase" if has_database else "UnsavedFiles", texts.cause(find), advice)

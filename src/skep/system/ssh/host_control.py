@@ -25,6 +25,9 @@ from skep.system.ssh.image_disk import MEASURE, read_disk
 COMMANDS = "/var/lib/skep-host/commands"
 REBOOTS = "/run/skep-host"
 """In memory, so that a host with a full disk reboots too."""
+SHUTDOWN_LIST = f"{REBOOTS}/containers-to-keep"
+"""Has a line with the ID and the new name of each container that the script HOOK_FILE renames before Docker stops."""
+HOOK_FILE = "/opt/skep/keep-containers.sh"
 KEPT_DAYS = 30
 """How long a host remembers that a command has run."""
 CALL_S = 60.0
@@ -235,6 +238,14 @@ fi
 start {REBOOTS}/reboot 'sync; reboot'
 """
 
+# Replaces the list of the shutdown hook with `$lines`, and prints whether Docker's unit has that hook.
+_KEEP_AT_SHUTDOWN = f"""\
+[ -s {HOOK_FILE} ] || exit 0
+mkdir -p {REBOOTS}
+write {SHUTDOWN_LIST} "$lines"
+case $(systemctl show docker.service --property ExecStop) in *{HOOK_FILE}*) echo hooked ;; esac
+"""
+
 
 class SshHostControl:
     """Runs the steps of maintenance on hosts, as root. Implements `ports.HostControl`.
@@ -302,6 +313,11 @@ class SshHostControl:
 
     async def reboot(self, endpoint: str, boot_id: str) -> None:
         await self._run(endpoint, "begin the reboot", f"boot={shlex.quote(boot_id)}\n{_REBOOT}")
+
+    async def keep_at_shutdown(self, endpoint: str, names: Mapping[str, str]) -> bool:
+        lines = "".join(f"{id} {name}\n" for id, name in names.items())
+        script = f"lines={shlex.quote(lines)}\n{_KEEP_AT_SHUTDOWN}"
+        return "hooked" in (await self._run(endpoint, "list the containers to keep", script)).split()
 
     async def _run(self, endpoint: str, purpose: str, script: str) -> str:
         return await run_as_root(self._ssh, endpoint, purpose, _COMMON + script)
