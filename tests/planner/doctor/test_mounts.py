@@ -187,6 +187,15 @@ UPLOADS = {
     "app/node_modules/x/media/a": "",
     "app/multimedia/a": "",
     "app/media": "",
+    "rails/storage/ab/cd/abcd": "/rails/storage",
+    "rails/storage/production.sqlite3-wal": "",
+    "rails/tmp/storage/ab/cd/abcd": "",
+    "html/storage/app/public/a.png": "/html/storage",
+    "html/storage/app/logs/a": "/html/storage",
+    "html/storage/app/uploads/a.png": "/html/storage/app/uploads",
+    "html/storage/framework/views/a.php": "",
+    "html/storage/logs/laravel.log": "",
+    "html/storage/debugbar/a.json": "",
 }
 
 

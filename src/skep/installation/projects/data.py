@@ -12,9 +12,17 @@ from dataclasses import replace
 from itertools import chain, count
 
 from skep.installation.projects.containers import Container, find_containers, source_of, target_of
-from skep.installation.projects.database_signs import SQLITE_ENDINGS, Sign, find_sign, is_server_kept, server_folder
+from skep.installation.projects.database_signs import (
+    SQLITE_ENDINGS,
+    Sign,
+    find_sign,
+    is_server_kept,
+    redis_folder,
+    server_folder,
+)
 from skep.installation.projects.project import Project
 from skep.installation.projects.questions import NO_DATA, Answers, Flag, MountKind, Question, code_fault
+from skep.model.databases.database_images import is_data_store
 from skep.model.databases.databases import is_within
 from skep.model.databases.servers.postgres import FORMER_DATA, POSTGRES_HOME
 from skep.model.errors import RefusedError, did_you_mean
@@ -30,7 +38,7 @@ _MOVE_FIRST = "No volume can be beside the code: change the application's settin
 def settle_data(project: Project, answers: Answers, stored: Answers | None) -> Answers:
     """Add the stored answers, and the volumes. Raises RefusedError for a new answer that does not suit its service.
 
-    An existing stack gets only the volumes that the user names, because an empty one would hide live data.
+    An existing service gets only the volumes that the user names, because an empty one would hide live data.
     """
     earlier = stored or Answers()
     volumes = {name: added for name, added in earlier.volumes.items() if name in project.services}
@@ -46,6 +54,8 @@ def settle_data(project: Project, answers: Answers, stored: Answers | None) -> A
     for container in containers.values():
         if stored is None and data.get(container.name) != ():
             settled = _with_server_volume(project, settled, container)
+        if container.name not in answers.present_services and data.get(container.name) != ():
+            settled = _with_redis_volume(project, settled, container)
     if answers.has_no_data:
         asked = (name for name, _ in _open_questions(project, settled))
         settled = replace(settled, data={**data, **dict.fromkeys(asked, ())})
@@ -133,6 +143,14 @@ def _with_server_volume(project: Project, answers: Answers, container: Container
     return _with_volume(answers, container.name, folder.mount_point, source)
 
 
+def _with_redis_volume(project: Project, answers: Answers, container: Container) -> Answers:
+    """Give Redis a volume, since it may hold a queue or sessions."""
+    folder = redis_folder(container)
+    if not folder or container.keeps(folder, folder) or _folder_fault(project, container, folder):
+        return answers
+    return _with_volume(answers, container.name, folder, _new_path(project, answers, container.name, folder, ""))
+
+
 def _misplaced_mount(container: Container) -> Section | None:
     """The volume of a PostgreSQL that lies at the path of another major version."""
     folder = server_folder(container)
@@ -180,7 +198,8 @@ def _open_questions(project: Project, answers: Answers) -> Iterator[tuple[str, S
         if given == () or _misplaced_mount(container):
             continue
         is_missed = sign is not None and bool(sign.folder) and not sign.is_local
-        if is_missed or (given is None and (sign or _exposed_folders(project, container))):
+        is_exposed = bool(_exposed_folders(project, container)) or _speaks_for_build(container, containers, answers)
+        if is_missed or (given is None and (sign or is_exposed)):
             yield container.name, sign
 
 
@@ -201,11 +220,28 @@ def _answer_for(container: Container, containers: Mapping[str, Container], answe
     return next((answers.data[name] for name in names if name in answers.data), None)
 
 
+def _speaks_for_build(container: Container, containers: Mapping[str, Container], answers: Answers) -> bool:
+    """Whether to ask this service about the data of a built program. The one that takes requests gets the uploads.
+
+    If a service of that program has an answer, or a mount of code, that has settled the question.
+    """
+    if not container.builder or (container.image and is_data_store(container.image)):
+        return False
+    same = [other for other in containers.values() if other.program == container.program]
+    if any(other.name in answers.data or _writable_code(other) for other in same):
+        return False
+    return container is max(same, key=lambda other: bool(other.service.get("ports") or other.service.get("expose")))
+
+
+def _writable_code(container: Container) -> list[Section]:
+    return [mount for mount in container.dropped if not mount.get("read_only")]
+
+
 def _exposed_folders(project: Project, container: Container) -> list[str]:
     """The folders in which a service may have written without a thought of volumes."""
     if not project.included:
         return ["its container"]
-    writable = (mount for mount in container.dropped if not mount.get("read_only"))
+    writable = _writable_code(container)
     return [target_of(mount) for mount in writable if project.files.below(mount["source"]) is not None]
 
 
@@ -225,7 +261,7 @@ def data_warnings(project: Project, stack: str, answers: Answers, stored: Answer
         elif sign and name in unanswered:
             yield f"{_explained(sign)}. Each release deletes it. To keep it, run `{command}`"
         elif name in unanswered:
-            folders = ", ".join(_exposed_folders(project, container))
+            folders = ", ".join(_exposed_folders(project, container)) or "its container"
             yield (
                 f"each release deletes the files that a service writes in {folders} outside a volume, such as uploads "
                 f"or an SQLite database. If {name} has any, run `{command}`"
@@ -255,9 +291,10 @@ def _misplaced_warning(container: Container, mount: Section, sign: Sign | None) 
 def _new_volume_warnings(
     project: Project, containers: Mapping[str, Container], answers: Answers, stored: Answers | None
 ) -> Iterator[str]:
-    """Name the volumes that a first `add` gives to database servers. An update names its own in `changes.py`."""
+    """Name the volumes that a first `add` gives to database servers and Redis. An update names its own in `changes.py`."""
     for name, added in answers.volumes.items() if stored is None else ():
         moved = {source_of(project, mount) for mount in containers[name].service.get("volumes", ())}
         for folder in (folder for folder, source in added.items() if source not in moved):
-            if server_folder(containers[name]) and folder not in answers.data.get(name, ()):
+            is_server = server_folder(containers[name]) or redis_folder(containers[name])
+            if is_server and folder not in answers.data.get(name, ()):
                 yield f"{name} keeps its data in {folder}, where the project has no volume. The stack mounts one there"

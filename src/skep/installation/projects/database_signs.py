@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from skep.installation.projects.containers import Container, target_of
 from skep.installation.projects.images import context_of, copied_to, text_of
 from skep.installation.projects.project import Project
-from skep.model.databases.database_images import has_official_layout, is_database_server, server_in
+from skep.model.databases.database_images import has_official_layout, is_database_server, is_redis, server_in
 from skep.model.databases.databases import DataFolder, data_folder, database_named, is_within
 from skep.model.databases.servers.postgres import POSTGRES_HOME
 from skep.model.docker.images import repository
@@ -20,6 +20,11 @@ _CLIENT_COMMAND = re.compile(r"\b(?:psql|pg_\w+|mysql\w*|mariadb[\w-]*|mongo\w*|
 """A server's image also serves for its clients, as in `psql -f seed.sql`."""
 _OFFICIAL = re.compile(r"(?:.*/library/)?[^/]+")
 _MONGO_DATA = "/data/db"
+_REDIS_DATA = "/data"
+_REDIS_TOOL = re.compile(r"\b(?:redis|valkey|keydb)-(?:cli|sentinel|benchmark)\b|--sentinel")
+_REDIS_SERVER = re.compile(r"^-|\b(?:redis|valkey|keydb)-server\b(?!.*--sentinel)")
+_NO_SNAPSHOTS = re.compile(r"""--save (?:""|''|(?= |$))""")
+_REDIS_FOLDER = re.compile(r"""--dir ["']?(/[^\s"'$]*)""")
 _SERVER_URL = re.compile(r"(?:jdbc:)?(?:postgres|mysql|mariadb|mongodb|mssql|sqlserver)[\w+]*://")
 
 _SQLITE_URL = re.compile(r"""\bsqlite3?(?:\+\w+)?:(?P<path>[^\s"'`?;]*)""", re.IGNORECASE)
@@ -80,6 +85,17 @@ def server_folder(container: Container) -> DataFolder | None:
     if server == "mongo" and is_official and not any(word.startswith(("--dbpath", "--config", "-f")) for word in words):
         return DataFolder(_MONGO_DATA, _MONGO_DATA, is_certain=True)
     return DataFolder("", "", is_certain=False)
+
+
+def redis_folder(container: Container) -> str:
+    """The folder in which the service's Redis saves its data. Empty if it runs none, or one that never saves."""
+    command = container.command_line
+    is_tool = _REDIS_TOOL.search(command) and not _REDIS_SERVER.search(command)
+    is_cache = _NO_SNAPSHOTS.search(command) and "--appendonly yes" not in command
+    if not container.image or not is_redis(container.image) or is_tool or is_cache:
+        return ""
+    chosen = _REDIS_FOLDER.search(command)
+    return posixpath.normpath(chosen[1]) if chosen else _REDIS_DATA
 
 
 def _is_client(command: str) -> bool:

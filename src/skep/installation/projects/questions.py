@@ -197,6 +197,7 @@ class Answers:
     own_builds: the services whose `build` the user has changed there.
     own_ports: the services whose `ports` the user has replaced there.
     present: the ports and the host's paths that an existing stack has, as the subjects of questions.
+    present_services: the services that an existing stack has.
 
     No flag sets the following. They are inferred once, and then stored, because each clone has other untracked files.
 
@@ -226,6 +227,7 @@ class Answers:
     own_builds: Collection[str] = ()
     own_ports: Collection[str] = ()
     present: Collection[str] = ()
+    present_services: Collection[str] = ()
     empty_folders: tuple[str, ...] = ()
     dotenv_mounts: tuple[str, ...] = ()
     volumes: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -133,6 +133,7 @@ def _with_own_settings(answers: Answers, existing: Existing) -> Answers:
         own_mounts=_own_mounts(existing),
         own_ports=[name for name in existing.own.names("services") if _replaces_ports(existing.own, name)],
         present=[*present_ports(existing.stack.project), *host_paths(existing.stack.project)],
+        present_services=[*settings],
         own_builds=[build.service for build in existing.stack.builds if build.place.file == existing.own_file],
     )
 

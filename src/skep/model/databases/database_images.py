@@ -28,6 +28,9 @@ _OTHER_DATABASES = re.compile(
 
 _CACHES = re.compile(r"(redis|redis-stack|valkey|keydb|memcached)(-server)?")
 
+_REDIS = re.compile(r"(redis|redis-stack|valkey|keydb)(-server)?")
+"""The last parts of the names of Redis and its forks."""
+
 _OFFICIAL_LAYOUT = re.compile(
     r"(.*/library/)?(postgres|mariadb|mysql)|(.*/)?(postgis/postgis|pgvector/pgvector|timescale/timescaledb)"
 )
@@ -77,6 +80,11 @@ def is_database_server(image: str) -> bool:
 def is_data_store(image: str) -> bool:
     """Whether an image is known to have a database or a cache such as Redis."""
     return is_database_server(image) or bool(_CACHES.fullmatch(repository(image).rpartition("/")[2]))
+
+
+def is_redis(image: str) -> bool:
+    """Whether an image is known to have Redis or a fork, with the official image's folder of data."""
+    return bool(_REDIS.fullmatch(repository(image).rpartition("/")[2])) and not has_own_layout(image)
 
 
 def has_own_layout(image: str) -> bool:

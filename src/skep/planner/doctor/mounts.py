@@ -27,8 +27,10 @@ from skep.planner.unsaved.data_folders import (
     CODE,
     CONTROL_FILES,
     ENTRYPOINT_S,
+    NO_STORAGE,
     NO_UPLOADS,
     SQLITE_ENDINGS,
+    STORAGE,
     UPLOADS,
 )
 from skep.planner.unsaved.reports import MountReport
@@ -82,9 +84,10 @@ came_with_code() {{
 }}
 list_uploads() {{
     (cd "$1" && find . -xdev -type f -size +0 -newer "$before") | root=$2 depth=$3 awk '
-        BEGIN {{ root = ENVIRON["root"]; uploads = "{UPLOADS}" ENVIRON["depth"] }}
+        BEGIN {{ root = ENVIRON["root"]; depth = ENVIRON["depth"] }}
         {{ path = root substr($0, 2) }}
-        match(path, uploads) && tolower(path) !~ "{NO_UPLOADS}" {{
+        {{ place = (path ~ "{UPLOADS}" || path ~ "{NO_STORAGE}") ? "{UPLOADS}" : "{STORAGE}" }}
+        match(path, place depth) && tolower(path) !~ "{NO_UPLOADS}" {{
             folder = substr(path, length(root) + 1, RSTART + RLENGTH - length(root) - 2)
             if (!seen[folder]++) print folder
         }}'

@@ -4,7 +4,7 @@ The rule is narrow, because each find is an alert, and blocks a release. Data is
 
 - a written SQLite file with one of the usual endings. Chromium and Celery keep SQLite files too, which nobody misses;
 - a folder in which PostgreSQL, MySQL, MariaDB or MongoDB has written its control file;
-- a new file below a folder with the name of uploads. Any late file, or any late image, gave false alarms;
+- a new file below a folder with the name of uploads, or below `storage`. Any late file, or any late image, gave false alarms;
 - a written anonymous volume of a known database server, or of a service that also writes a named volume. That of any
   other service is probably a cache.
 """
@@ -43,7 +43,7 @@ In an anonymous volume, a later change of an inode counts as a write, since `tar
 not: a file that a program opens for writing is copied there, even if it only reads it.
 """
 
-# The search script uses the next three, so they mean the same to awk and to Python.
+# The search script uses the next five, so they mean the same to awk and to Python.
 UPLOADS = "/(uploads?|attachments|media)/"
 """Matches the folder of uploads in the path of a file."""
 
@@ -51,6 +51,12 @@ NO_UPLOADS = (
     "/[.]|cache|session|/(tmp|temp|node_modules|site-packages|vendor)/|/(static[^/]*|assets|dist|build)/(.*/)?media/"
 )
 """Matches the path of a file that is no upload, in lower case."""
+
+STORAGE = "/storage/"
+"""Matches the folder of Rails and Laravel. A folder of uploads inside it counts by itself, as `unsaved` may list it."""
+
+NO_STORAGE = "/storage/(framework|logs|debugbar)(/|$)|[.](db|sqlite3?)(-wal|-shm|-journal)?$"
+"""Matches Laravel's own files there, and those of SQLite, which count as databases."""
 
 CODE = "[.](py|rb|php|js|ts)$"
 """Matches a source file. A folder `uploads` with such a file of the image is a module, and a mount would hide it."""

@@ -16,7 +16,9 @@ from skep.planner.unsaved.data_folders import (
     BROWSER_PROFILE,
     CODE,
     ENTRYPOINT_S,
+    NO_STORAGE,
     NO_UPLOADS,
+    STORAGE,
     UPLOADS,
     is_sqlite_name,
     server_folder,
@@ -105,6 +107,8 @@ def _is_in_profile(path: str, paths: Iterable[str]) -> bool:
 def _uploads_around(path: str) -> str:
     """The folder of uploads that a file at this path would be in, or ""."""
     match = re.search(UPLOADS, path)
+    if not (match or re.search(NO_STORAGE, path)):
+        match = re.search(STORAGE, path)
     return path[: match.end() - 1] if match and not re.search(NO_UPLOADS, path.lower()) else ""
 
 
