@@ -228,6 +228,8 @@ class Installer:
         builds = BuildPlan()
         if survey.rebuilds:
             self._outside.leader.expect_rebuild(survey.listed)
+        if survey.starts_paused:
+            self._outside.leader.expect_pause()
         if not plan.is_partial:
             is_final = not plan.hosts_of(Act.GRANT, *STARTS)  # no key and no server is about to change
             preview = self._outside.leader.preview(

@@ -131,7 +131,7 @@ class StepRunner:
         stamp = record_change(self.folder, marker, survey.hosts, survey.wanted.stamp.version, self.preview)
         commit = "" if self._may_write_folder_later() else stamp.commit
         stamp = replace(stamp, is_rebuilding=survey.rebuilds, is_rehearsal=survey.consent.rehearse)
-        self._last_stamp = replace(stamp, commit=commit)
+        self._last_stamp = replace(stamp, commit=commit, starts_paused=survey.starts_paused)
         await stamp_hosts(self.folder, (self.hosts[address] for address in step.hosts), self._last_stamp)
         if survey.founds and marker.swarm_id:
             self.folder.save_marker(replace(self.folder.marker, swarm_id=""))

@@ -94,6 +94,9 @@ class Leader(Protocol):
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         """Make the later calls those of a rebuild on these hosts: they pause the site, and bring its data back."""
 
+    def expect_pause(self) -> None:
+        """Make the later calls pause the site before its Swarm forms, without a rebuild."""
+
     def has_this_version(self, servers: Sequence[SshTarget]) -> bool:
         """Whether the leader was seen to have this version of skep."""
 

@@ -75,7 +75,9 @@ def test_the_advice_for_a_new_address_keeps_the_data(laptop: Laptop) -> None:
     refusal = laptop.install(exits=1)
     assert "`skep install --new-swarm`" in refusal
     host.run(root_command(refusal))
-    laptop.install("--new-swarm")
+    assert "The site is paused" in laptop.install("--new-swarm")
+    assert "is paused" in laptop.skep("stack", "backup", "shop", "--wait", exits=1)
+    assert "has not finished" not in laptop.skep("resume", "--yes")
     assert inside(host, "files", "cat /data/a /uploads/a").split() == ["saved", "newer"] * 2
     laptop.skep("stack", "backup", "shop", "--wait")
     assert "No changes" in laptop.install()

@@ -90,6 +90,7 @@ class Site:
         self.questions = 0
         self.declined_question = 0
         self.is_rebuild, self.is_settled = False, True
+        self.starts_paused, self.is_paused = False, False
         self.source: SourceOptions | None = None
         self.firewall = FirewallOptions()
         self.nat: dict[str, str] = {}
@@ -114,7 +115,7 @@ class Site:
 
     def install(self, *, kill_at: int | None = None, is_dry: bool = False, **consent: bool) -> bool:
         self.points, self.kill_at, self.output = [], kill_at, ""
-        self.is_rebuild = False
+        self.is_rebuild, self.starts_paused = False, False
         self.questions = 0
         self.network.changes.clear()
         outside = Surroundings(
@@ -261,6 +262,9 @@ class Site:
         absent = set(skipped) - self.applied.keys()
         return {address: role for address, role in self.listed.items() if address not in absent}
 
+    def expect_pause(self) -> None:
+        self.starts_paused = True
+
     def expect_rebuild(self, hosts: object) -> None:
         self.is_rebuild = True
 
@@ -293,6 +297,7 @@ class Site:
     def apply_machines(self, servers: Sequence[SshTarget], skipped: Collection[str], staying: Collection[str]) -> None:
         self.point("", "apply", "before")
         self._leader(servers)
+        self.is_paused |= self.starts_paused
         self.applied = self._groups(skipped) | dict.fromkeys(staying, MANAGER)
         self._managed |= self.applied.keys()
         roles = {address: Membership.NONE for address in self.nodes if address in self._managed} | self.applied

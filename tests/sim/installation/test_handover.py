@@ -318,6 +318,19 @@ def test_a_new_swarm_gets_the_folder_and_leaves_git_alone(team: Team, flag: str,
     assert team.lasting_version() == "1"
 
 
+def test_a_copy_is_deployed_while_paused_and_counts_as_no_rebuild(team: Team, capsys) -> None:
+    leader = team.leader(is_new=True)
+    leader.expect_pause()
+    leader.apply_machines(SERVERS, [], [])
+    leader.deliver(SERVERS, [], EXPECTED.settings, lambda: None)
+    assert team.lasting_version() == "1"
+    problems = {problem["reason"]: problem["attention"] for problem in team.admin.get("/v1/status")["problems"]}
+    assert problems["SitePaused"] == "needs-you"
+    resume(team.admin, dry_run=False, confirmed=True)
+    told = capsys.readouterr().out
+    assert ("The site is resumed" in told, "has not finished" in told) == (True, False)
+
+
 @pytest.mark.parametrize("is_pulled", [True, False])
 def test_a_rebuild_gets_its_data_back_without_git(admin: Admin, monkeypatch, is_pulled: bool) -> None:
     """A stack that only the branch has must not start empty."""

@@ -178,6 +178,14 @@ def test_a_plain_install_cannot_continue_a_killed_rebuild() -> None:
         assert not site.install()
 
 
+@pytest.mark.guard
+@pytest.mark.slow
+def test_a_killed_copy_starts_paused_also_if_a_plain_install_continues_it() -> None:
+    for site in killed(wiped(installed([A])).list([D]), **NEW_SWARM):
+        site.install(new_swarm=bool(site.folder.marker.swarm_id))
+        assert site.is_paused
+
+
 @pytest.mark.slow
 def test_a_source_that_is_dropped_after_a_kill_leaves_no_key() -> None:
     for site in killed(installed().follow()):

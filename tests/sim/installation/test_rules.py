@@ -523,7 +523,18 @@ def test_a_rehearsal_logs_in_to_no_unlisted_host() -> None:
 def test_a_new_swarm_warns_that_it_restores_nothing() -> None:
     site = installed().list([D, E])
     site.install(new_swarm=True, is_dry=True)
-    assert "use --restore" in site.output
+    assert ("use --restore" in site.output, "starts paused" in site.output) == (True, True)
+
+
+def test_only_a_second_swarm_starts_paused() -> None:
+    site = Site().list([A])
+    site.install(new_swarm=True)
+    site.list([A], [B]).install(new_swarm=True)
+    assert not site.is_paused
+    without_swarm(site).install(new_swarm=True)
+    assert site.is_paused
+    site.list([A], [B, C]).install()
+    assert not site.starts_paused
 
 
 def test_nothing_is_delivered_after_the_lock_is_lost() -> None:

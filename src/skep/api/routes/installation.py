@@ -160,20 +160,23 @@ def _add_rebuild_routes(
 ) -> None:
     @router.get("/pause", response_model=response_schema(PauseView), operation_id="get_site_pause")
     async def get_pause() -> PauseView:
-        """Show whether the site is paused after a rebuild, and what a resume would start."""
+        """Show whether the site is paused, and what a resume would start."""
         return await pause.view()
 
     @router.post("/pause", response_model=response_schema(PauseView), operation_id="pause_site")
-    async def pause_site(request: Request) -> PauseView:
-        """Hold schedules, heartbeats and writes to repositories. A site that was resumed is not paused again."""
+    async def pause_site(request: Request, rebuild: bool = True) -> PauseView:
+        """Hold schedules, heartbeats and writes to repositories. A site that was resumed is not paused again.
+
+        With `rebuild`, the site also counts as being rebuilt, until that has finished.
+        """
         rebuilds = installed().rebuilds
-        if (await pause.pause(who(request))).is_paused:
+        if (await pause.pause(who(request))).is_paused and rebuild:
             await rebuilds.begin()
         return await pause.view()
 
     @router.post("/resume", response_model=response_schema(PauseView), operation_id="resume_site")
     async def resume_site(request: Request) -> PauseView:
-        """End the pause. The site whose backups were restored must be gone."""
+        """End the pause. The old site must be gone, or have other repositories and heartbeats."""
         return await pause.resume(who(request))
 
     @router.post("/rebuild", response_model=response_schema(RebuildView), operation_id="prepare_rebuild")

@@ -53,6 +53,11 @@ if TYPE_CHECKING:
     from skep.cli.install.rebuild import Rebuilder
 from skep.specs.stack_service import workload_of
 
+_PAUSED = (
+    "The site is paused, so it takes no backup, and runs no schedule or heartbeat. If the old site is gone for good, "
+    "or this one has repositories and heartbeats of its own, run `skep resume`."
+)
+
 
 def install(
     path: str | None,
@@ -155,6 +160,8 @@ def _last_lines(
     yield _result(site, leader.handover, staying, has_changes=has_changes, is_dry=is_dry)
     if rebuilder and rebuilder.is_paused:
         yield from rebuilder.resume_advice()
+    elif leader.starts_paused and not is_dry:
+        yield _PAUSED
 
 
 def _rebuilder(

@@ -1,4 +1,4 @@
-"""The command `resume`, which ends the pause of a rebuilt site."""
+"""The command `resume`, which ends the pause of a site with a new Swarm."""
 
 from skep.cli.connection.client import Client
 from skep.cli.install.servers import RESUME_SOURCE
@@ -19,10 +19,11 @@ UNFINISHED = (
 
 
 def resume(client: Client, dry_run: bool, confirmed: bool) -> None:
-    """Start the schedules, heartbeats and backups of a rebuilt site.
+    """Start the schedules, heartbeats and backups of a paused site.
 
-    `skep install --restore` leaves them paused, because the old site may still run. This command shows what will start,
-    and asks. Each schedule starts with its next due time. The old site must be gone for good. A rehearsal is refused.
+    `skep install --restore` and `--new-swarm` leave them paused, because the old site may still run. This command shows
+    what will start, and asks. Each schedule starts with its next due time. The old site must be gone for good, or have
+    other repositories and heartbeats. A rehearsal is refused.
 
     \b
     Examples:

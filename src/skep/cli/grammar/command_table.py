@@ -718,7 +718,7 @@ COMMANDS = (
             switch("build", "--build", help="Build each service that has `build:` again."),
             option("wheels", "--wheels", metavar="DIR", help="Use these wheels, and no index. [env: SKEP_WHEELS]"),
             switch("overwrite", "--overwrite", help="Undo a newer folder or skep, or replace all hosts."),
-            switch("new_swarm", "--new-swarm", help="Create a Swarm although the folder records another one."),
+            switch("new_swarm", "--new-swarm", help="Create a paused site although the folder records a Swarm."),
             switch("restore", "--restore", help="Create a Swarm, and restore the data before the stacks start."),
             switch("rehearse", "--rehearse", help="Try --restore on spare hosts, with no way out and no alerts."),
             option("at_s", "--at", metavar="TIME", convert=restore_time, help="With --restore: take no later backup."),

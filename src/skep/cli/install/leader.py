@@ -16,7 +16,14 @@ from skep.cli.install.machines import Machines
 from skep.cli.install.records import RecordExchange
 from skep.cli.install.report import probed_domain_lines
 from skep.cli.install.repositories import deliver_repositories, plan_repositories
-from skep.cli.install.servers import SERVERS_PATH, announce_install, expect_servers, is_recorded, store_revocations
+from skep.cli.install.servers import (
+    SERVERS_PATH,
+    announce_install,
+    expect_servers,
+    is_recorded,
+    pause_site,
+    store_revocations,
+)
 from skep.cli.install.short.new_stacks import InstallSteps, summed_up
 from skep.cli.install.source import Handover
 from skep.cli.install.stacks.deploys import deliver_stacks
@@ -47,6 +54,7 @@ class ApiLeader:
     Without an `exchange`, the stacks keep the builds that they were read with.
     With `is_short`, the stacks get the short plan and its steps.
     `blocked` has the keys of the stacks that the plan has shown as blocked.
+    `starts_paused`: the site is paused before its Swarm forms, although this install is no rebuild.
     `_told` has the lines of the stacks' plan, which a deploy does not print again.
     """
 
@@ -61,6 +69,7 @@ class ApiLeader:
     is_short: bool = field(default=False, kw_only=True)
     logins: ServerLogins = field(default_factory=ServerLogins)
     blocked: Sequence[str] = field(default=(), init=False)
+    starts_paused: bool = field(default=False, init=False)
     _told: Sequence[str] = ()
     _unchecked: Collection[str] = ()
     """The hosts of an adopted store that had no server to tell its names before the plan."""
@@ -95,6 +104,9 @@ class ApiLeader:
     def expect_rebuild(self, hosts: Sequence[HostState]) -> None:
         assert self.rebuilder
         self._rebuild_plan = self.rebuilder.preview(hosts)
+
+    def expect_pause(self) -> None:
+        self.starts_paused = True
 
     def has_this_version(self, servers: Sequence[SshTarget]) -> bool:
         client = self._client(servers)
@@ -221,6 +233,8 @@ class ApiLeader:
         self.handover.pause_if_new(self._client(servers))
         if self.rebuilder and self._rebuild_plan:
             self.rebuilder.pause(self._client(servers))
+        elif self.starts_paused:
+            self.starts_paused = pause_site(self._client(servers), is_rebuild=False)
         self.machines.apply(self._client(servers), skipped, staying, self.options.losses)
 
     def deliver(

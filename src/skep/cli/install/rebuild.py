@@ -187,7 +187,7 @@ class Rebuilder:
         return [_RESUME, *restarts, *limit]
 
     def pause(self, client: Client) -> None:
-        self.is_paused = pause_site(client)
+        self.is_paused = pause_site(client, is_rebuild=True)
 
     def block(self, stack: str, reason: str) -> None:
         """Leave a stack out, with those that need it. The rebuild then fails after it has brought the others back."""

@@ -72,9 +72,10 @@ def is_recorded(client: Client, build: str) -> bool:
     return expected["build"] == build and not expected["installingSinceSeconds"]
 
 
-def pause_site(client: Client) -> bool:
-    """Pause a rebuilt site. Returns False if it was resumed before, and so stays active.
+def pause_site(client: Client, *, is_rebuild: bool) -> bool:
+    """Pause a site with a new Swarm. Returns False if it was resumed before, and so stays active.
 
     A new server sends heartbeats once it has a group, so call this before the machines are applied.
     """
-    return next(poll(client, lambda: client.post("/v1/installation/pause", returns=PauseView), say))["isPaused"]
+    path = "/v1/installation/pause" if is_rebuild else "/v1/installation/pause?rebuild=false"
+    return next(poll(client, lambda: client.post(path, returns=PauseView), say))["isPaused"]

@@ -1,4 +1,4 @@
-"""Begins, shows and ends the pause of a rebuilt site. The parts that it holds ask `Core.pause`."""
+"""Begins, shows and ends the pause of a site with a new Swarm. The parts that it holds ask `Core.pause`."""
 
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
@@ -10,7 +10,7 @@ from skep.store.documents import REBUILDS_PATH
 
 
 class PauseFeature(Feature):
-    """The pause of a rebuilt site, which holds schedules, heartbeats and writes to repositories.
+    """The pause of a site with a new Swarm, which holds schedules, heartbeats and writes to repositories.
 
     Every server has this feature, since the state of an installation can move to any other.
     """

@@ -1,6 +1,6 @@
-"""Stores the pause of a rebuilt site, which may be a rehearsal beside the real one.
+"""Stores the pause of a site with a new Swarm, which may be a rehearsal or a copy beside the real one.
 
-During the pause no schedule fires, no heartbeat is sent, and no job writes to a repository.
+During the pause no schedule fires, no heartbeat is sent, and no job writes to a repository that exists.
 """
 
 from contextlib import suppress
@@ -62,7 +62,7 @@ class SitePause:
     def refusal(self, way_out: str = "") -> str:
         """Why nothing may be written to a repository, or "". `way_out` is a further sentence, without its full stop."""
         text = (
-            "the site is paused after `skep install --restore`, so skep writes to no repository. "
+            "the site is paused since it got a new Swarm, so skep writes to no repository. "
             "If the old site is gone for good, run `skep resume`"
         )
         return ". ".join(filter(None, (text, way_out))) if self.is_on else ""

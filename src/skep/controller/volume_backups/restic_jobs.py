@@ -33,6 +33,7 @@ from skep.model.restic.restic import (
     FetchBuild,
     Forget,
     Idle,
+    Init,
     JobFailure,
     JobState,
     Listing,
@@ -137,7 +138,7 @@ class ResticJobs:
             await driver.create(job)
 
     def _require_allowed(self, action: Action) -> None:
-        if self.pause.is_on and not isinstance(action, ReadOnly):
+        if self.pause.is_on and not isinstance(action, ReadOnly | Init):  # no other site uses a new repository
             raise RejectedError(self.pause.refusal())
         others = (passing.action for passing in self._passing.values())
         forgotten = (id for other in others if isinstance(other, Forget) for id in other.snapshots)

@@ -42,6 +42,7 @@ class Stamp:
     `change` is random, and tells apart two copies of a folder that have reached the same serial.
     is_rebuilding: `--restore` has founded this Swarm, and has yet to see all stacks come back.
     is_rehearsal: `--rehearse` has set up this host. No other install or deploy changes it.
+    starts_paused: `--new-swarm` is founding a Swarm. The folder has forgotten the old one, so a repetition asks here.
     person, wall_s, stacks: who made the change, when, and to which stacks. Only for messages, and empty up to 0.6.0.
     commit: the folder's HEAD, if that has all of the change.
     """
@@ -56,6 +57,7 @@ class Stamp:
     stacks: tuple[str, ...] = ()
     commit: str = ""
     is_rehearsal: bool = False
+    starts_paused: bool = False
 
     def is_same_change(self, other: "Stamp") -> bool:
         return (self.serial, self.change) == (other.serial, other.change)

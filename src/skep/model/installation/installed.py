@@ -118,7 +118,7 @@ class RepositoryDelivery:
 
 @dataclass(frozen=True, slots=True)
 class PauseRecord:
-    """The pause of a site that `who` has rebuilt from its backups. `resumed_s` is 0 while it lasts."""
+    """The pause of a site to which `who` has given a new Swarm. `resumed_s` is 0 while it lasts."""
 
     who: str
     since_s: float

@@ -362,7 +362,7 @@ OfUpkeep = Prune | Check | ListKeys | AddKey | RemoveKey
 Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Measure | _OfSets | OfUpkeep
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild | Idle
-"""The actions that write nothing to a repository, not even a lock. A paused site runs no others."""
+"""The actions that write nothing to a repository, not even a lock. A paused site runs only these, and `Init`."""
 
 
 @dataclass(frozen=True, slots=True)

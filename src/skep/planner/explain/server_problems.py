@@ -76,15 +76,16 @@ def lease_problem(controller: str, losses: LeaseLosses, now_s: float) -> Problem
 
 
 def pause_problem(controller: str, since_s: float) -> ProblemView:
-    """The problem of a rebuilt site, until a user says that it is the real one.
+    """The problem of a site with a new Swarm, until a user says that it is the real one.
 
     It has no command, since only the user knows whether the old site is gone for good.
     """
-    cause = "the site is paused after `skep install --restore`: it takes no backup, and runs no schedule or heartbeat"
+    cause = "the site is paused since it got a new Swarm: it takes no backup, and runs no schedule or heartbeat"
     return replace(
         _problem(controller, "pause", "SitePaused", cause, "", since_s),
         next="it stays paused",
-        advice="Only if the old site is gone for good, run `skep resume`. To end a rehearsal, erase these hosts.",
+        advice="Only if the old site is gone for good, or has other repositories and heartbeats, run `skep resume`. "
+        "To end a rehearsal, erase these hosts.",
         command="",
     )
 

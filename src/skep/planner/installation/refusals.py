@@ -128,6 +128,7 @@ def _changed_addresses(survey: InstallationSurvey) -> Iterator[str]:
         yield f"  1. Run `sudo docker swarm leave --force` on {members}."
         yield "  2. Run `skep install --new-swarm`. It starts the folder's stacks, also stopped or rolled-back ones."
         yield "     All listed hosts must answer for that, and builds may need their sources."
+        yield "  3. Run `skep resume`, which starts the backups and the schedules."
 
 
 def _no_python(host: HostState) -> str:

@@ -175,6 +175,12 @@ class InstallationSurvey:
         return self.consent.restore and (self.founds or self.is_rebuild_open)
 
     @property
+    def starts_paused(self) -> bool:
+        """Whether this install founds a second Swarm without a rebuild. The first may still run, as for a copy."""
+        is_begun = any(host.stamp and host.stamp.starts_paused for host in self.hosts)
+        return self.founds and not self.rebuilds and (self.had_swarm or is_begun)
+
+    @property
     def is_emergency(self) -> bool:
         """Whether this install rebuilds the site, or meets a lost host. No undecided setting may refuse it."""
         nodes = {address for host in self.hosts for address in host.traffic.nodes}

@@ -36,9 +36,9 @@ _TEXTS = {
 _REHEARSED = "Rehearse only in a copy of the folder, and commit nothing from it."
 _FOUNDED = (
     "Warning: services get only the volumes that these hosts have. To bring other data back, use --restore in place of "
-    "--new-swarm. Otherwise no data is restored, and a repository that is not found is created empty.",
-    "If that Swarm still runs, first give this folder other repositories, or restores will mix their backups.",
+    "--new-swarm. Otherwise no data is restored, and a repository that is not found is created empty."
 )
+_STARTS_PAUSED = "The site starts paused: until `skep resume`, it takes no backup, and runs no schedule or heartbeat."
 
 
 def plan_lines(survey: InstallationSurvey, plan: InstallPlan, *, has_other_work: bool = False) -> list[str]:
@@ -177,7 +177,9 @@ def plan_notes(survey: InstallationSurvey, plan: InstallPlan) -> Iterator[str]:
         if survey.consent.rehearse:
             yield _REHEARSED
         elif not survey.rebuilds:
-            yield from _FOUNDED
+            yield _FOUNDED
+    if survey.starts_paused:
+        yield _STARTS_PAUSED
     if survey.consent.restore and not survey.rebuilds:
         yield (
             f"The site runs on {named(survey.listed)}, so nothing is restored or paused. For a rehearsal, list only "
