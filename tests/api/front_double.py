@@ -252,6 +252,9 @@ class FrontDouble:
     def second_names(self) -> dict[str, str]:
         return {name: view.name for view in self.known_clusters for name in view.second_names}
 
+    async def lacks_heartbeat(self) -> bool:
+        return False
+
     async def view_charts(self, kind: str, name: str) -> ChartsView:
         return ChartsView()
 

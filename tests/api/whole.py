@@ -31,6 +31,9 @@ class WholeFront:
         self._life: Life | None = None
         self._overview = overview
 
+    async def lacks_heartbeat(self) -> bool:
+        return False
+
     async def start(self) -> None:
         """It runs, with a group of one manager and a workload on an engine of the settings."""
         clock, random = SimClock(), Random(1)

@@ -132,7 +132,36 @@ def test_the_offer_of_alerts_is_repeated_after_a_wrong_url() -> None:
         terminal.expect("must be one URL")
         terminal.expect("example.org/hook\nAlert URL")
         terminal.type(f"{ALERT_URL}\r")
+        terminal.expect("Heartbeat URL")
+        terminal.type("\r")
         assert (terminal.exit_code(), "sesame" in terminal.text, lacks_receiver()) == (0, False, False)
+
+
+@pytest.mark.parametrize(
+    ("settings", "replies"),
+    [
+        ("", {"Alert URL": ALERT_URL}),
+        ('[notify.ops]\nurl = "https://hooks.example.org/"', {}),
+        ('[notify.chat]\nurl = "https://hooks.example.org/"', {"Alert URL": ""}),
+    ],
+    ids=["no receiver", "ops", "another receiver"],
+)
+def test_the_advised_command_adds_a_heartbeat(settings: str, replies: dict[str, str]) -> None:
+    init("prod admin@192.0.2.11")
+    folder = Folder.at("prod")
+    folder.settings_path.write_text(settings)
+    assert read_settings(folder, Secrets.unlock(folder)).lacks_heartbeat
+    wrong = {"Heartbeat URL": "ntfys://ntfy.sh/sesame"}
+    with Terminal([*PROGRAM, "init", "prod", "--alerts"], os.environ, 200) as terminal:
+        for prompt, reply in (replies | wrong).items():
+            terminal.expect(prompt)
+            terminal.type(f"{reply}\r")
+        terminal.expect("host and port\nHeartbeat URL")
+        terminal.type(f"{ALERT_URL}\r")
+        assert (terminal.exit_code(), "sesame" in terminal.text) == (0, False)
+    read = read_settings(folder, Secrets.unlock(folder))
+    assert (read.lacks_receiver, read.lacks_heartbeat) == (False, False)
+    assert b"sesame" not in b"".join(filter(None, contents(Path("prod")).values()))
 
 
 def test_https_alone_prints_the_proxys_file_and_writes_nothing() -> None:
@@ -213,6 +242,8 @@ def init_on_terminal(*flags: str) -> list[str]:
             terminal.type("sesame\r")
         terminal.expect("Alert URL")
         terminal.type(f"{ALERT_URL}\r")
+        terminal.expect("Heartbeat URL")
+        terminal.type("\r")
         assert terminal.exit_code() == 0
         return terminal.text.rstrip().splitlines()
 

@@ -87,6 +87,12 @@ class ControlPlane:
     def lacks_receiver(self) -> bool:
         return self._features.alerts.lacks_receiver
 
+    async def lacks_heartbeat(self) -> bool:
+        """Whether this installation has one server, whose death would alert nobody."""
+        if self.installation is None or not self._features.alerts.wants_heartbeat:
+            return False
+        return len((await self.installation.servers.expected()).settings) == 1
+
     @property
     def encryption(self) -> Encryption | None:
         return self._features.exposure.encryption

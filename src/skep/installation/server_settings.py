@@ -130,6 +130,12 @@ class FolderSettings:
         return self.switches.get("alerts", True) and not any(Topic.NEEDS_YOU in on for on in topics)
 
     @property
+    def lacks_heartbeat(self) -> bool:
+        """Whether the death of all servers would alert nobody, although the folder has not accepted that."""
+        names = [name for name, _ in _tables(self.document.get("notify"))]
+        return self.switches.get("alerts", True) and len(names) == len(self.alert_receivers)
+
+    @property
     def revoked(self) -> frozenset[str]:
         """The names whose certificates the servers' files refuse. A line that is too long for a name is left out."""
         names = names_in(self.files.get(REVOKED_FILE, b"").decode())

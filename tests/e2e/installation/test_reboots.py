@@ -9,6 +9,7 @@ from contextlib import ExitStack
 import pytest
 
 from skep.model.restic.restic import HELPER_IMAGE
+from skep.model.suggest import NO_HEARTBEAT
 from skep.system.ssh.host_control import HOOK_FILE, SHUTDOWN_LIST
 from tests.e2e.installation.test_unsaved_data import APP, PORTS, Notes, build_app
 from tests.e2e.laptop import laptop
@@ -99,6 +100,12 @@ def stacks(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) ->
             computer.install()
         assert [has_containerd_store(host) for host in (classic, containerd)] == [False, True]
         yield found
+
+
+def test_one_manager_without_a_heartbeat_is_told_so(stacks: dict[str, Notes]) -> None:
+    computer = stacks["classic"].laptop
+    assert NO_HEARTBEAT in " ".join(computer.screen.split())
+    assert NO_HEARTBEAT in " ".join(computer.skep("status").split())
 
 
 def test_an_install_adds_a_missing_hook_and_restarts_nothing(stacks: dict[str, Notes]) -> None:

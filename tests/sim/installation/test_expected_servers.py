@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.installation.installed import ExpectedServers
 from skep.model.maintenance import RoundStep
 from skep.planner.explain.installed_problems import INSTALL_S
 from tests.fakes.host_control import Outcome
 from tests.sim.installation.served_site import CURRENT, EXPECTED, SILENT, ServedSite, served
 from tests.sim.own_hosts import A, B, C
+from tests.sim.site.installation import OPS
 
 pytestmark = pytest.mark.slow
 
@@ -40,6 +42,23 @@ def test_a_lasting_difference_is_one_alert_until_it_is_fixed(reply, reason, word
         assert (await told_after(site, 300), len(site.open_alerts())) == ([reason], 1)
         site.replies[B] = CURRENT
         assert (await told_after(site, 300), site.open_alerts()) == ([reason], [])
+
+    served(body)
+
+
+def test_only_a_lone_server_without_a_heartbeat_is_told_so():
+    async def body(site: ServedSite) -> None:
+        async def lacks(expected: ExpectedServers) -> bool:
+            await site.restart()
+            await site.core.installation.servers.expect(expected)
+            return await site.core.lacks_heartbeat()
+
+        alone = replace(EXPECTED, settings={A: CURRENT.settings})
+        assert not await lacks(alone)
+        site.sim.receivers = (OPS,)
+        assert (await lacks(alone), await lacks(EXPECTED)) == (True, False)
+        site.sim.installed = replace(site.sim.installed, wants_alerts=False)
+        assert not await lacks(alone)
 
     served(body)
 

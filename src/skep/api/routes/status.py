@@ -21,6 +21,7 @@ class Status:
     """The server's identity, and a snapshot of all objects, their problems and the ages of their backups.
 
     `lacksReceiver`: this installation sends its alerts to nobody, although its folder has not accepted that.
+    `lacksHeartbeat`: it has one manager and no heartbeat, and its folder has not accepted that either.
     """
 
     server: Info
@@ -30,6 +31,7 @@ class Status:
     problems: tuple[ProblemView, ...]
     backup_ages: tuple[StackBackupAges, ...]
     lacks_receiver: bool
+    lacks_heartbeat: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,9 @@ def status_router(plane: ControlPlane, listing: Listing) -> APIRouter:
         ages = await json_array(await plane.backup_ages.all())
         problems = await json_array(await plane.status.problems())
         lacks_receiver = b"true" if plane.lacks_receiver else b"false"
-        last = b',"problems":%b,"backupAges":%b,"lacksReceiver":%b}' % (problems, ages, lacks_receiver)
+        lacks_heartbeat = b"true" if await plane.lacks_heartbeat() else b"false"
+        lacks = b'"lacksReceiver":%b,"lacksHeartbeat":%b' % (lacks_receiver, lacks_heartbeat)
+        last = b',"problems":%b,"backupAges":%b,%b}' % (problems, ages, lacks)
         return json_line(
             b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
         )

@@ -17,11 +17,17 @@ from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import Table, flush, print_data, say, show_whole
 from skep.cli.terminal.question import can_ask
 from skep.cli.terminal.secret_input import read_optional, read_words
-from skep.installation import receiver_setup
 from skep.installation.folder import Folder, display_path
 from skep.installation.offsite import NAME, PASSWORD, BucketKeys, Offsite, url_faults
 from skep.installation.proxy_stack import DNS_ADVICE, email_fault, email_warning, proxy_stack
-from skep.installation.receiver_setup import ReceiverSetup, receiver_faults
+from skep.installation.receiver_setup import (
+    ALERTS,
+    HEARTBEAT,
+    NewReceiver,
+    ReceiverSetup,
+    receiver_faults,
+    receivers_like,
+)
 from skep.installation.scaffold import NewHost, Scaffold, login_text
 from skep.installation.secrets import Secrets, key_path
 from skep.model.errors import Fault, InvalidError
@@ -37,6 +43,11 @@ _ENCRYPTION_WARNING = (
     "protocol 50 (ESP). For a private network, delete the new files, and repeat this command with "
     "USER@HOST=PRIVATE_ADDRESS"
 )
+
+_PROMPTS = {
+    ALERTS: "Alert URL, such as ntfys://ntfy.sh/TOPIC (Enter skips): ",
+    HEARTBEAT: "Heartbeat URL, at a service that alerts you if skep falls silent (Enter skips): ",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +101,7 @@ def init(
     the backups' password, and replaces none. Without hosts, it does only that, in an installation that exists.
 
     On a terminal, it offers to set up alerts. --alerts asks for their URL, or reads it as the last line of standard
-    input. Without hosts, it does only that, in an installation that exists.
+    input. On a terminal, it then offers a heartbeat. Without hosts, it does only that, in an existing installation.
 
     \b
     Examples:
@@ -123,7 +134,8 @@ def _create(request: _Request, *, is_short: bool) -> None:
         _warn(*login_warnings)
     keys, alert_url = _read_secrets(has_bucket=bool(request.bucket), alerts=request.alerts)
     if not request.alerts and can_ask("table"):
-        alert_url = _offer_alerts()
+        alert_url = _offer(ALERTS)
+    heartbeat_url = _offer(HEARTBEAT) if alert_url and can_ask("table") else ""
     folder = scaffold.write(hosts[: request.manager_count], hosts[request.manager_count :])
     say(*_hosts_lines(folder, _from_home(folder.path) if is_short else str(folder.path)))
     if not is_short:
@@ -133,7 +145,7 @@ def _create(request: _Request, *, is_short: bool) -> None:
         if not is_short:
             say("", *repository_lines)
     if alert_url:
-        say(_set_up_alerts(ReceiverSetup(Secrets.unlock(folder)), alert_url))
+        _set_up_receivers(Secrets.unlock(folder), {ALERTS: alert_url, HEARTBEAT: heartbeat_url})
     warnings = [email_warning(request.email or ""), _traffic_warning(hosts)]
     if is_short:
         _print_short_advice(folder, request, [*login_warnings, *warnings])
@@ -162,16 +174,24 @@ def _traffic_warning(hosts: Sequence[NewHost]) -> str:
 
 
 def _complete(folder: Folder, bucket: str | None, *, alerts: bool) -> None:
-    """Add a repository or a receiver to an installation that exists."""
+    """Add a repository or receivers to an installation that exists. With a receiver, it may lack only a heartbeat."""
     secrets = Secrets.unlock(folder)
     offsite = Offsite(secrets, bucket) if bucket else None
-    if alerts:
-        ReceiverSetup(secrets)  # refuses a conflict before the questions
-    keys, alert_url = _read_secrets(has_bucket=offsite is not None, alerts=alerts)
+    offers_heartbeat = alerts and can_ask("table") and not receivers_like(folder, HEARTBEAT)
+    present = receivers_like(folder, ALERTS) if offers_heartbeat else []
+    needs_url = alerts and not present
+    if needs_url:
+        ReceiverSetup(secrets, ALERTS)  # refuses a conflict before the questions
+    keys, alert_url = _read_secrets(has_bucket=offsite is not None, alerts=needs_url)
+    if present and ALERTS.name not in present:
+        alert_url = _offer(ALERTS)
+    urls = {ALERTS: alert_url, HEARTBEAT: _offer(HEARTBEAT) if offers_heartbeat else ""}
+    for receiver, url in urls.items():
+        if url:
+            ReceiverSetup(secrets, receiver).check(url)
     if offsite and keys:
         say(*_set_up(offsite, keys))
-    if alert_url:
-        say(_set_up_alerts(ReceiverSetup(secrets), alert_url))
+    _set_up_receivers(secrets, urls)
     say("", _next_step(folder))
 
 
@@ -183,25 +203,28 @@ def _read_secrets(*, has_bucket: bool, alerts: bool) -> tuple[BucketKeys | None,
     keys = BucketKeys(*words[:2]) if has_bucket else None
     if keys and "=" in keys.id.rstrip("="):
         raise CommandError("nothing was changed. Give the two keys without the names of their variables")
-    if alerts and (faults := [*receiver_faults(words[-1])]):
+    if alerts and (faults := [*receiver_faults(ALERTS, words[-1])]):
         raise InvalidError(faults)
     return keys, words[-1] if alerts else ""
 
 
-def _offer_alerts() -> str:
+def _offer(receiver: NewReceiver) -> str:
     """Ask until the user gives a usable URL, or none."""
-    while url := read_optional("Alert URL, such as ntfys://ntfy.sh/TOPIC (Enter skips): "):
-        if not (faults := [*receiver_faults(url)]):
+    while url := read_optional(_PROMPTS[receiver]):
+        if not (faults := [*receiver_faults(receiver, url)]):
             break
         CommandError(f"the URL: {faults[0].message}").show()
     return url
 
 
-def _set_up_alerts(setup: ReceiverSetup, url: str) -> str:
-    """Write the receiver, and return the line that reports it."""
-    setup.write(url)
-    name = receiver_setup.NAME
-    return f"Alerts go to the receiver {name}. After the install, try it with `skep notify test {name}`."
+def _set_up_receivers(secrets: Secrets, urls: Mapping[NewReceiver, str]) -> None:
+    """Write and report each receiver that has a URL."""
+    for receiver, url in urls.items():
+        if url:
+            ReceiverSetup(secrets, receiver).write(url)
+            sent = "Heartbeats" if receiver is HEARTBEAT else "Alerts"
+            name = receiver.name
+            say(f"{sent} go to the receiver {name}. After the install, try it with `skep notify test {name}`.")
 
 
 def _set_up(offsite: Offsite, keys: BucketKeys) -> list[str]:

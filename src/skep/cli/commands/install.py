@@ -43,7 +43,8 @@ from skep.model.defaults import NEW_DEFAULTS
 from skep.model.errors import Fault, InvalidError
 from skep.model.installation.rebuild import RebuildImages
 from skep.model.spec import WorkloadSpec
-from skep.model.suggest import NO_RECEIVER
+from skep.model.state import Role
+from skep.model.suggest import NO_HEARTBEAT, NO_RECEIVER
 from skep.planner.installation.build_records import Purpose
 from skep.planner.installation.survey import Consent
 from skep.specs.compose.builds import ServiceBuild
@@ -146,22 +147,30 @@ def _install(
         if has_changes and not (is_dry or allowed.restore) and exchange.secrets.armor_all():
             secrets = display_path(folder.secrets_path)
             result.append(f"Commit {secrets}/, whose files are now text, so git shows their conflicts.")
-        result.extend(_last_lines(folder.marker.name, leader, builder.staying, has_changes=has_changes, is_dry=is_dry))
+        result.extend(_last_lines(folder, leader, builder.staying, has_changes=has_changes, is_dry=is_dry))
 
 
 def _last_lines(
-    site: str, leader: ApiLeader, staying: Mapping[str, Freshness], *, has_changes: bool, is_dry: bool
+    folder: Folder, leader: ApiLeader, staying: Mapping[str, Freshness], *, has_changes: bool, is_dry: bool
 ) -> Iterator[str]:
     rebuilder = leader.rebuilder
     if rebuilder and leader.is_short:
         yield from rebuilder.losses()
-    if leader.settings.lacks_receiver and not rebuilder:
-        yield NO_RECEIVER
-    yield _result(site, leader.handover, staying, has_changes=has_changes, is_dry=is_dry)
+    if not rebuilder and (notice := _silence_notice(folder, leader.settings)):
+        yield notice
+    yield _result(folder.marker.name, leader.handover, staying, has_changes=has_changes, is_dry=is_dry)
     if rebuilder and rebuilder.is_paused:
         yield from rebuilder.resume_advice()
     elif leader.starts_paused and not is_dry:
         yield _PAUSED
+
+
+def _silence_notice(folder: Folder, settings: FolderSettings) -> str:
+    """The notice that a failure would alert nobody, or "". With several managers, the others report a dead one."""
+    if settings.lacks_receiver:
+        return NO_RECEIVER
+    managers = [host for host in folder.hosts() if host.role is Role.MANAGER]
+    return NO_HEARTBEAT if len(managers) == 1 and settings.lacks_heartbeat else ""
 
 
 def _rebuilder(

@@ -589,7 +589,7 @@ COMMANDS = (
             argument("logins", metavar="USER@HOST[=ADDRESS]…", many=True, unless=("email", "bucket", "alerts")),
             option("email", "--https", metavar="EMAIL", help="Add a Traefik stack, with this Let's Encrypt account."),
             option("bucket", "--backup", metavar="s3:URL", help="Set up the repository offsite in this bucket."),
-            switch("alerts", "--alerts", help="Set up the receiver ops, and ask for its URL."),
+            switch("alerts", "--alerts", help="Set up the receiver ops, and offer a heartbeat."),
             option("name", "--name", metavar="NAME", help="Name of the cluster. [default: the folder's name]"),
             option("managers", "--managers", metavar="N", convert=count, help="Make the first N hosts managers."),
             FULL_REPORT,

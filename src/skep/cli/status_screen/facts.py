@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from skep.cli.responses import DomainHistoryView, KeyView, ProblemView, StackBackupAges, Status, UnmanagedStackView
 from skep.cli.views import tables
 from skep.cli.views.domain_lines import Domain, domains
-from skep.model.suggest import NO_RECEIVER
+from skep.model.suggest import NO_HEARTBEAT, NO_RECEIVER
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,5 +56,7 @@ class Facts:
 
     @property
     def receiver_lines(self) -> list[str]:
-        """The paragraph about an installation whose alerts reach nobody."""
-        return ["", NO_RECEIVER] if self.status.get("lacksReceiver") else []
+        """The paragraph about an installation whose alerts reach nobody, or would end with its only manager."""
+        if self.status.get("lacksReceiver"):
+            return ["", NO_RECEIVER]
+        return ["", NO_HEARTBEAT] if self.status.get("lacksHeartbeat") else []

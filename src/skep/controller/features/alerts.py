@@ -7,7 +7,7 @@ from skep.controller.alerts.server_health import ALERTS, ServerHealth
 from skep.controller.domains.urls import Urls
 from skep.controller.features.core import Core, Feature
 from skep.controller.loop.supervisor import Supervisor
-from skep.model.alerts import Topic
+from skep.model.alerts import ReceiverKind, Topic
 from skep.model.spec import Kind
 
 
@@ -44,6 +44,8 @@ class AlertFeature(Feature):
         own = core.options.installed
         is_heard = any(Topic.NEEDS_YOU in receiver.on for receiver in core.options.receivers)
         self.lacks_receiver = own is not None and own.wants_alerts and not is_heard
+        has_heartbeat = any(receiver.kind is ReceiverKind.HEARTBEAT for receiver in core.options.receivers)
+        self.wants_heartbeat = own is not None and own.wants_alerts and not has_heartbeat
 
     def has_outage(self) -> bool:
         """Whether the store fails, or the overview reports an outage."""

@@ -23,7 +23,7 @@ class Installed:
     digest: of its files as they were read, so an edit on the host changes it.
     build: of its program. Only `skep serve` fills it in.
     revoked: the names whose certificates the installation's folder has revoked.
-    wants_alerts: false if the folder says `alerts = false`, and so accepts a site without a receiver.
+    wants_alerts: false if the folder says `alerts = false`, and so accepts a site without a receiver or heartbeat.
     encrypt: that setting of the folder, or None if it has not decided.
     is_rehearsal: `skep install --rehearse` has set it up. It deploys only closed stacks, and is never resumed.
     """
