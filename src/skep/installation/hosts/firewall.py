@@ -68,7 +68,7 @@ install -d -m 755 $top
 put {_FILE} <$run/firewall.nft
 printf '%s\n' {shlex.quote(_UNIT_TEXT)} | put {FIREWALL_UNIT} 644
 systemctl --quiet enable skep-firewall.service
-sync /etc/systemd/system /etc/systemd/system/*.wants
+sync -d /etc/systemd/system /etc/systemd/system/*.wants
 """
 """Continues `LOAD`, and has each boot load the same rules."""
 

@@ -58,7 +58,7 @@ put {SETTINGS_FILE} 644 <$run/keeper.json
 printf '%s\n' {shlex.quote(_UNIT_TEXT)} | put {_UNIT_FILE} 644
 systemctl daemon-reload
 systemctl --quiet enable {_UNIT}
-sync /etc/systemd/system /etc/systemd/system/*.wants
+sync -d /etc/systemd/system /etc/systemd/system/*.wants
 systemctl stop {_UNIT}
 rm -f /run/skep-logs.alive
 systemctl start {_UNIT}

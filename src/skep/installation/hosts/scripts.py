@@ -37,8 +37,8 @@ fail() { printf '%s\n' "$*" >&2; exit 1; }
 refuse() { printf '%s\n' "$*" >&2; exit $refused; }
 tell() { printf '%s=' "$1"; shift; "$@" 2>/dev/null | base64 -w0; echo; }
 yes_if() { ! "$@" >/dev/null || echo yes; }
-put() { cat >"$1.new" && chmod "${2:-600}" "$1.new" && sync "$1.new" && mv -T "$1.new" "$1" && sync "${1%/*}"; }
-link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2" && sync "${2%/*}"; }
+put() { cat >"$1.new" && chmod "${2:-600}" "$1.new" && sync -d "$1.new" && mv -T "$1.new" "$1" && sync -d "${1%/*}"; }
+link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2" && sync -d "${2%/*}"; }
 property() { systemctl show skep.service --value --property "$1"; }
 
 python_version() { $python -IS -c 'import sys; print("%d.%d" % sys.version_info[:2])'; }
@@ -373,10 +373,10 @@ set_lines() {
     grep -av " $mark\$" "$1" >"$draft" || [ $? = 1 ]
     [ -z "$2" ] || printf '%s\n' "$2" >>"$draft"
     [ "$(stat -c %u:%g:%a "$1")" = "$(stat -c %u:%g:%a "$draft")" ] || fail "cannot keep the owner and mode of $1"
-    sync "$draft"
+    sync -d "$draft"
     [ "$(sha256sum <"$1")" = "$before" ] || refuse "another program is changing $1. Run the command again"
     mv -T "$draft" "$1"
-    sync "${1%/*}"
+    sync -d "${1%/*}"
 }
 file=$(keys_file)
 former=$(readlink -e $top/authorized_keys || true)
@@ -533,7 +533,7 @@ END
     timeout 120 "$setup/skep" config check >/dev/null
     sums=$(cd "$setup" && find . -type f -exec sha256sum {} +)
     printf '%s\n' "$sums" | put "$setup/sums"
-    sync $top/setups
+    sync -d $top/setups
 fi
 link "$setup" $top/prepared
 """

@@ -111,7 +111,10 @@ kill $progress
 [ $role = dump ] || exit 0
 [ -s "$folder/dump" ] || fail {EMPTY_CODE}
 size >"$folder/size" || fail 1
-! command -v sync >/dev/null || sync "$folder/dump" "$folder/size" "$folder" 2>/dev/null || fail 1
+command -v sync >/dev/null || exit 0
+set -- "$folder/dump" "$folder/size" "$folder"
+! sync -d "$folder" 2>/dev/null || set -- -d "$@" # uutils' sync needs that to spare other disks, and old ones lack it
+sync "$@" 2>/dev/null || fail 1
 """
 """Runs a user's `dump`, `load` or `verify` in any POSIX shell, with the dump's file as its stdout or stdin.
 

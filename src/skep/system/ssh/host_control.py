@@ -91,7 +91,7 @@ case " $* " in *" update "*) ;; *) exec "$name" "$@" ;; esac
 _RUNNER = """\
 exec 9>lock
 flock -w 30 9 && mkdir started || exit
-sync . || sync
+sync -d . || sync
 here=$PWD
 export DEBIAN_FRONTEND=noninteractive APT_LISTCHANGES_FRONTEND=none UCF_FORCE_CONFFOLD=1 APT_CONFIG="$here/apt.conf"
 (cd / && umask 022 && PATH="$here/bin:$PATH" exec sh "$here/command") >output 2>&1 9>&-
@@ -100,9 +100,9 @@ if [ $code = 0 ] && [ -e stale-lists ]; then
     echo "skep: apt's update failed, so patches may be missing. To ignore that: /usr/bin/apt-get update" >>output
     code=100
 fi
-echo $code >code.new && { sync output code.new; mv code.new code; }
+echo $code >code.new && { sync -d output code.new || sync; mv code.new code; }
 rm -f command
-sync .
+sync -d .
 """
 
 _SETTINGS = """\

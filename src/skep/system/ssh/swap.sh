@@ -33,9 +33,9 @@ END
   done
 }
 
-# Puts the renames so far on the disk, and none of the later ones.
+# Puts the renames so far on the disk, and none of the later ones. Without -d, uutils' sync flushes every disk.
 flush_folders() {
-  for folder in "$aside" "${live%/*}" "${source%/*}"; do [ ! -d "$folder" ] || sync "$folder"; done
+  for folder in "$aside" "${live%/*}" "${source%/*}"; do [ ! -d "$folder" ] || sync -d "$folder"; done
 }
 
 has_old_data() {
