@@ -1,9 +1,11 @@
-"""Finds the lines that an older proxy's file lacks, and words them as a suggestion of `skep doctor`."""
+"""Finds the lines and the updates that an older proxy lacks, and words them as suggestions of `skep doctor`."""
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from skep.model.docker.engine import Service
+from skep.model.docker.images import unaliased
 from skep.model.domains.proxy_settings import (
     FAILED_REQUEST_FLAGS,
     FALLBACK_LABELS,
@@ -25,8 +27,14 @@ from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.doctor.held_request_lines import HoldLines, missing_hold_lines
 from skep.planner.domains.proxies import has_domain, proxy_services
 from skep.planner.domains.proxy_abilities import may_search_outside, reads_swarm, setting
+from skep.planner.render.service_spec import image_of
 from skep.planner.requests.counters import counts_requests
 from skep.planner.volumes.sites import SwarmData
+
+OLDEST_TRAEFIK = (3, 7)
+"""The oldest version that gets security fixes, by doc.traefik.io/traefik/deprecation/releases."""
+
+_TRAEFIK_TAG = re.compile(r"(?:^|/)traefik:v?(\d+)(?:\.(\d+))?(?![^.@-])")
 
 _PORT = METRICS_ADDRESS.partition(":")[2]
 _METRICS_PREFIXES = ("--metrics.prometheus", "--entrypoints.metrics.")
@@ -91,6 +99,12 @@ def proxy_suggestions(swarm: SwarmData) -> Iterator[str]:
     """The lines for each Traefik that is set up like skep's. Other proxies of domains get the requirements."""
     has_domains = any(map(has_domain, swarm.services))
     for service in proxy_services(swarm):
+        if version := _unsupported_version(unaliased(image_of(service.spec))):
+            oldest = ".".join(map(str, OLDEST_TRAEFIK))
+            yield (
+                f"{service.name} runs Traefik {version}, which gets no more security fixes. Move it to {oldest} or "
+                'newer, with the steps of "Update the proxy" in docs/domains.md.'
+            )
         lines = missing_lines(service.spec)
         if lines.is_like_stock and (lines.restarts or lines.labels):
             yield "\n".join(_lines(service, lines))
@@ -99,6 +113,14 @@ def proxy_suggestions(swarm: SwarmData) -> Iterator[str]:
         takes_metrics = lines.is_like_stock and not _has_own_metrics(_flags_of(service.spec))
         if has_domains and not (takes_metrics or _serves_counters(service)):
             yield f"skep cannot count the requests of {service.name}. {_REQUIREMENTS}"
+
+
+def _unsupported_version(image: str) -> str:
+    """The version of Traefik that the image's tag names, if its support has ended. A tag such as `v3` follows it."""
+    if not (tag := _TRAEFIK_TAG.search(image)):
+        return ""
+    version = tuple(int(number) for number in tag.groups() if number)
+    return ".".join(map(str, version)) if version < OLDEST_TRAEFIK[: len(version)] else ""
 
 
 def _flags_of(spec: JsonObject) -> list[str]:
