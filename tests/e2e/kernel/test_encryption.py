@@ -2,10 +2,13 @@
 
 import json
 import select
+import shutil
 import socket
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import pytest
 
@@ -39,7 +42,8 @@ def service(host: str, **more: object) -> dict[str, object]:
 def test_hosts_talk_in_the_clear_only_with_the_folders_word(laptop: Laptop) -> None:
     laptop.command_limit_s = 1200  # each container takes many seconds to start on this kernel
     with user_mode_host(laptop.network), user_mode_host(laptop.network), laptop.explaining_failures():
-        for step in (install_without_esp, install_with_esp, add_plain_networks, encrypt_the_running_site):
+        steps = (install_without_esp, install_with_esp, remove_networks, add_plain_networks, encrypt_the_running_site)
+        for step in steps:
             with phase(f"encryption: {step.__name__}"):
                 step(laptop, *laptop.hosts)
 
@@ -66,6 +70,41 @@ def install_with_esp(laptop: Laptop, one: SshHost, other: SshHost) -> None:
         other, lambda: one.call(f"{through_mesh} http://{one.address}:{MESH_PORT}/?{REQUEST}").stdout
     )
     assert plain_problems(laptop) == []
+
+
+def remove_networks(laptop: Laptop, one: SshHost, other: SshHost) -> None:
+    """All encrypted networks share one tunnel between two hosts, which the end of one must leave alone."""
+    write_stack(laptop, "preview", {"web": service(one.name), "db": service(other.name)})
+    laptop.install()
+    eventually(lambda: ANSWER in ask(one, "preview_web", "db"), True, poll_s=3)
+    shutil.rmtree(laptop.folder / "stacks/preview")
+    with asking(one, "shop_web", "db") as there, asking(other, "shop_db", "web") as back:
+        assert "29.9 or newer" in " ".join(laptop.skep("doctor", exits=None).split())
+        laptop.skep("stack", "rm", "preview", "--yes")
+        for host in (one, other):
+            eventually(lambda host=host: "preview" in host.docker("network", "ls"), False, poll_s=3)
+        asked = len(there), len(back)
+        eventually(lambda: len(there) > asked[0] + 3 and len(back) > asked[1] + 3, True, poll_s=3)
+    assert (all(there), all(back)) == (True, True), (there, back)
+
+
+@contextmanager
+def asking(host: SshHost, client: str, server: str) -> Iterator[list[bool]]:
+    """Keep asking until the block ends. Yields whether each request so far was answered."""
+    answered: list[bool] = []
+    ended = threading.Event()
+
+    def repeat() -> None:
+        while not ended.wait(3):
+            answered.append(ANSWER in ask(host, client, server))
+
+    with ThreadPoolExecutor(1) as thread:
+        repeating = thread.submit(repeat)
+        try:
+            yield answered
+        finally:
+            ended.set()
+        repeating.result()
 
 
 def add_plain_networks(laptop: Laptop, one: SshHost, other: SshHost) -> None:

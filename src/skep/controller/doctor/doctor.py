@@ -27,7 +27,7 @@ from skep.planner.doctor.node_checks import Context, Home, node_findings
 from skep.planner.doctor.port_checks import port_findings
 from skep.planner.doctor.problems import beside_maintenance, open_findings
 from skep.planner.doctor.proxy_lines import proxy_suggestions
-from skep.planner.doctor.public_traffic import traffic_findings
+from skep.planner.doctor.public_traffic import encryption_suggestions, traffic_findings
 from skep.planner.doctor.swarm_checks import swarm_findings
 from skep.planner.stacks.samples import sample_findings
 from skep.planner.volume_backups.records import old_copies_by_node
@@ -91,7 +91,7 @@ class Doctor:
         found.sort(key=lambda finding: ([*Check].index(finding.check), finding.network, finding.node, finding.node_id))
         passed = not any(finding.result.fails for finding in found)
         suggestions = await self.suggestions() if self.suggestions else ()
-        suggestions += tuple(proxy_suggestions(data))
+        suggestions += (*proxy_suggestions(data), *encryption_suggestions(nodes, usage))
         gaps = await self._gaps(cluster, data, workloads) if lists_gaps else ()
         return Checkup(cluster, self.clock.wall_s(), passed, tuple(found), gaps, suggestions)
 

@@ -24,6 +24,12 @@ def cuts_open_requests(engine_version: str) -> bool:
     return re.match(r"29\.(0\.|1\.[0-4](?![0-9]))", engine_version) is not None
 
 
+def drops_tunnels(engine_version: str) -> bool:
+    """Whether this Engine can remove the encryption to a host while other networks need it (moby/moby#53420)."""
+    version = re.match(r"([0-9]+)\.([0-9]+)", engine_version)
+    return version is not None and (int(version[1]), int(version[2])) < (29, 9)
+
+
 def loses_names(engine_version: str) -> bool:
     """Whether this Engine forgets the services of a node that was cut off for some seconds (moby/moby#53141)."""
     return re.match(r"29\.[0-7]\.", engine_version) is not None

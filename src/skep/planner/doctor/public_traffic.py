@@ -6,6 +6,7 @@ from skep.model.docker.engine import Node
 from skep.model.doctor.doctor import Check, CheckResult, Finding
 from skep.model.doctor.encryption import ENCRYPTED_OPTION, encrypted, is_encrypted
 from skep.model.hosts.host_networks import own_addresses
+from skep.model.hosts.hosts import drops_tunnels
 from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stacks.stack_objects import ClusterObject
 from skep.model.suggest import INSTALL
@@ -42,6 +43,18 @@ def traffic_findings(nodes: Sequence[Node], usage: Usage) -> Iterator[Finding]:
         yield Finding(Check.TRAFFIC, CheckResult.WARNING, f"{warning}, on {listing(plain)}", advice)
     else:
         yield Finding(Check.TRAFFIC, CheckResult.OK, "no service uses a plain network between the public addresses")
+
+
+def encryption_suggestions(nodes: Sequence[Node], usage: Usage) -> Iterator[str]:
+    """The advice for old Engines, if encrypted networks are in use between several nodes."""
+    used = used_networks(usage)
+    is_used = len(nodes) > 1 and any(is_encrypted(network.spec) for network in usage.networks if network.name in used)
+    old = sorted(node.name for node in nodes if drops_tunnels(node.engine_version))
+    if is_used and old:
+        yield (
+            f"Upgrade Docker on {listing(old)} to 29.9 or newer, as in docs/reference/hosts.md. With an older Engine, "
+            "the removal of a container or a network can cut other encrypted networks off a host."
+        )
 
 
 def used_networks(usage: Usage) -> set[str]:

@@ -59,7 +59,7 @@ def _forgetful(nodes: Sequence[Node]) -> Iterator[Finding]:
         if any(cuts_open_requests(node.engine_version) for node in nodes):
             detail += ". Before 29.1.5, it also cuts the requests that are open when a release stops their container"
         advice = (
-            "upgrade Docker to 29.8 or newer. If the distribution lacks that, change to Docker's own packages, as in "
+            "upgrade Docker to 29.9 or newer. If the distribution lacks that, change to Docker's own packages, as in "
             "docs/hosts.md. To bring a name back, run `skep restart STACK SERVICE`"
         )
         yield Finding(Check.NAMES, CheckResult.WARNING, detail, advice)
