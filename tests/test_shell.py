@@ -1,6 +1,7 @@
 """ShellCheck sees every script that a Python string holds, and the check can fail. `tests/shell` says how."""
 
 import asyncio
+import re
 import shlex
 from itertools import chain
 from pathlib import Path
@@ -40,6 +41,12 @@ def test_no_exception_outlives_its_code(scripts: list[Script]) -> None:
     """An exception needs no finding, because the versions of ShellCheck differ in theirs."""
     for entry in ACCEPTED:
         assert any(entry.excerpt in script.text for script in scripts if script.name == entry.script), entry
+
+
+def test_no_script_flushes_every_disk_for_one_file(scripts: list[Script]) -> None:
+    """uutils' `sync FILE` does that. A container's own script has busybox, and a dump's chooses its flags itself."""
+    texts = (script.text for script in scripts if script.name != "instance-docker")
+    assert {call for text in texts for call in re.findall(r"""(?<![\w-])sync ["$./]\S*""", text)} <= {'sync "$@"'}
 
 
 # --- The check can fail

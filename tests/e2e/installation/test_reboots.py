@@ -60,7 +60,7 @@ def begin_migration(notes: Notes) -> str:
     notes.laptop.write(f"stacks/{name}/compose.yaml", json.dumps(stack))
     with notes.laptop.start("skep", "deploy", name, "--yes") as deploy:
         try:
-            eventually(lambda: notes.host.call(f"cat {log_of(name)}/runs").stdout.split(), ["began"])
+            eventually(lambda: notes.host.call(f"cat {log_of(name)}/runs").stdout, "began\n")
         finally:
             os.killpg(deploy.pid, signal.SIGKILL)
             print(*deploy.communicate())

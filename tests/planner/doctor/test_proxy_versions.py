@@ -31,5 +31,5 @@ from skep.planner.volumes.sites import SwarmData
 def test_only_a_tag_with_an_unsupported_version_is_named(image: str, version: str) -> None:
     ports = [{"TargetPort": 443, "PublishedPort": 443, "Protocol": "tcp", "PublishMode": "host"}]
     spec = {"Name": "proxy", "TaskTemplate": {"ContainerSpec": {"Image": image}}, "EndpointSpec": {"Ports": ports}}
-    told = " ".join(proxy_suggestions(SwarmData([], [Service("id", "proxy", 1, spec)], [], {})))
+    told = " ".join(proxy_suggestions(SwarmData([], [Service("id", 1, "proxy", {}, spec, "", "", 0.0)], [], {})))
     assert re.findall(r"proxy runs Traefik (\S+), which gets no more", told) == [version] * bool(version)

@@ -24,7 +24,13 @@ class UnsavedFeature(Feature):
             self._shutdown_lists = ShutdownLists(installed.name, core.unsaved, core.hosts.parts, world.host_control)
         is_searching = bool(core.options.disk_check_s)
         self._watch = UnsavedWatch(
-            core.finds, keeper, self._shutdown_lists, world.clusters, core.clock, core.publish, is_searching=is_searching
+            core.finds,
+            keeper,
+            self._shutdown_lists,
+            world.clusters,
+            core.clock,
+            core.publish,
+            is_searching=is_searching,
         )
         self.fills = Fills(
             core.unsaved,

@@ -83,8 +83,7 @@ class Source:
         """End the pause, and have the driver read the branch now. A failed commit stays failed."""
         if self._parts.site_pause.is_on:
             raise RefusedError(
-                "the site is paused since it got a new Swarm. If the old site is gone for good, run "
-                "`skep resume` first"
+                "the site is paused since it got a new Swarm. If the old site is gone for good, run `skep resume` first"
             )
         was_paused = (await self._records.get()).paused
         await self._records.change(lambda record: replace(record, paused=None, requests=record.requests + 1))

@@ -54,7 +54,7 @@ class ShutdownLists:
         return self._hosts.clock.wall_s() + LOOK_S
 
     async def _send(self, host: HostRecord, names: Mapping[str, str]) -> None:
-        """Send a list unless the host has it. A host with data and no hook is asked again, as an install may add one."""
+        """Send a list unless the host has it. A host with data and no hook is asked again: an install may add one."""
         node_id = host.node_id
         if self._sent.get(node_id) == names and (self._hooked[node_id] or not names):
             return

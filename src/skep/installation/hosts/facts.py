@@ -20,8 +20,8 @@ from cryptography import x509
 from skep.installation.hosts.firewall import host_firewall, swarm_traffic
 from skep.installation.hosts.listeners import read_listeners
 from skep.installation.hosts.log_keeper import log_keeper
-from skep.installation.hosts.shutdown_hook import has_shutdown_hook
 from skep.installation.hosts.server_access import authorized_in, bare_key
+from skep.installation.hosts.shutdown_hook import has_shutdown_hook
 from skep.installation.package_index import hide_logins
 from skep.model.doctor.encryption import ENCRYPTED_OPTION
 from skep.model.errors import shortened

@@ -172,7 +172,7 @@ class Host(Protocol):
         """
 
     async def remove(self) -> None:
-        """Remove the server, the managers' keys, the firewall, the kept logs, the hook and the stamp. The Swarm stays."""
+        """Remove the server, the managers' keys, the firewall, the kept logs, the hook and the stamp."""
 
     # --- Images, which need no lock
 

@@ -291,7 +291,7 @@ def _misplaced_warning(container: Container, mount: Section, sign: Sign | None) 
 def _new_volume_warnings(
     project: Project, containers: Mapping[str, Container], answers: Answers, stored: Answers | None
 ) -> Iterator[str]:
-    """Name the volumes that a first `add` gives to database servers and Redis. An update names its own in `changes.py`."""
+    """Name the volumes that a first `add` gives to database servers and Redis."""
     for name, added in answers.volumes.items() if stored is None else ():
         moved = {source_of(project, mount) for mount in containers[name].service.get("volumes", ())}
         for folder in (folder for folder, source in added.items() if source not in moved):

@@ -4,7 +4,7 @@ The rule is narrow, because each find is an alert, and blocks a release. Data is
 
 - a written SQLite file with one of the usual endings. Chromium and Celery keep SQLite files too, which nobody misses;
 - a folder in which PostgreSQL, MySQL, MariaDB or MongoDB has written its control file;
-- a new file below a folder with the name of uploads, or below `storage`. Any late file, or any late image, gave false alarms;
+- a new file below a folder named `storage`, or like uploads. Any late file or image gave false alarms;
 - a written anonymous volume of a known database server, or of a service that also writes a named volume. That of any
   other service is probably a cache.
 """
