@@ -2,7 +2,7 @@
 
 import shlex
 
-from skep.installation.hosts import scripts
+from skep.installation.hosts import scripts, shutdown_hook
 from skep.system.kept_logs.programs import program_text
 from skep.system.ssh import freezer, host_control
 from tests.shell.findings import Accepted
@@ -62,6 +62,7 @@ FINDINGS = {
     ],
     "The quoted text is a script, which is checked by itself.": [
         Accepted("install", "SC2016", "try='\n"),
+        Accepted("install", "SC2016", shlex.quote(shutdown_hook.HOOK)),
         Accepted("maintenance", "SC2016", shlex.quote(freezer._script("freeze.sh"))),
         Accepted("maintenance", "SC2016", shlex.quote(freezer._script("records.sh"))),
         Accepted("maintenance", "SC2016", shlex.quote(freezer._script("thawed.sh"))),

@@ -1923,7 +1923,8 @@ class StackTransferPlanView(TypedDict):
 class Status(TypedDict):
     """The server's identity, and a snapshot of all objects, their problems and the ages of their backups.
 
-    `lacksReceiver`: this installation sends its alerts to nobody, although its folder has not accepted that."""
+    `lacksReceiver`: this installation sends its alerts to nobody, although its folder has not accepted that.
+    `lacksHeartbeat`: it has one manager and no heartbeat, and its folder has not accepted that either."""
 
     server: Info
     groups: list[KeyView]
@@ -1932,6 +1933,7 @@ class Status(TypedDict):
     problems: list[ProblemView]
     backupAges: list[StackBackupAges]
     lacksReceiver: bool
+    lacksHeartbeat: bool
 
 class StatusBody(TypedDict):
     """A workload in the state manager's format. CurrentCount is the number of running containers."""

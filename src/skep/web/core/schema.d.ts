@@ -1831,6 +1831,7 @@ export interface Status {
   problems: Array<ProblemView>;
   backupAges: Array<StackBackupAges>;
   lacksReceiver: boolean;
+  lacksHeartbeat: boolean;
 }
 
 export interface StatusBody {
