@@ -3,9 +3,11 @@
 import re
 import shlex
 import subprocess
+from pathlib import Path
 
 import pytest
 
+from tests.cli.shell import run_skep
 from tests.installation.projects import DOCKERFILE, SQLITE, Site, compose
 
 LONE = {"Dockerfile": DOCKERFILE}
@@ -79,7 +81,7 @@ def test_a_database_without_a_volume_is_refused(site, files, advice):
         lone("ENV URL=postgres://db/shop") | {"config.py": "URL = get('URL', 'sqlite:///a.db')"},
         LONE | {"settings.py": "ENGINE = 'django.db.backends.sqlite3'"},
         compose("web: {image: app, environment: {DB_FILE: a.db}, volumes: ['./data:/data']}"),
-        compose("cache: {image: redis}, seed: {image: postgres, command: psql -U postgres -f a.sql}"),
+        compose("cache: {image: memcached}, seed: {image: postgres, command: psql -U postgres -f a.sql}"),
         compose("db: {image: 'postgres:17', tmpfs: /var/lib/postgresql/data}"),
     ],
 )
@@ -239,7 +241,44 @@ def test_a_database_in_a_command_needs_a_volume(site, files):
 @pytest.mark.parametrize("command", ["python -m app.db", "celery beat -s /run/beat-schedule.db", "serve /tmp/a.db"])
 def test_a_command_without_a_database_of_visitors_replaces_that_of_the_image(site, command):
     files = compose(f"web: {{build: ., command: {command}}}") | {"Dockerfile": DOCKERFILE + "CMD serve /data/a.db"}
-    assert "SQLite" not in site.added(files)
+    assert "names the SQLite" not in site.added(files)
+
+
+@pytest.mark.parametrize(
+    ("service", "volumes"),
+    [
+        ("image: 'redis:8'", {"/data": "path.cache-data"}),
+        ("image: valkey/valkey, volumes: [/data]", {"/data": "path.cache-data"}),
+        ("image: redis, command: redis-server --save '' --appendonly yes", {"/data": "path.cache-data"}),
+        ("image: redis, command: [--save, '60', '1', --dir, /queue]", {"/queue": "path.cache-queue"}),
+        ("image: redis, volumes: ['./saved:/data']", {"/data": "path.saved"}),
+        ("image: redis, command: redis-server --save '' --appendonly no", {}),
+        ("image: redis, command: [redis-server, --save, '']", {}),
+        ("image: redis, command: redis-cli -h other monitor", {}),
+        ("image: redis, tmpfs: /data", {}),
+    ],
+)
+def test_a_redis_that_saves_gets_a_volume(site, service, volumes):
+    site.added(compose(f"cache: {{{service}}}"))
+    assert site.volumes("cache") == volumes
+
+
+def test_an_update_gives_a_volume_only_to_a_new_redis(site):
+    site.added(compose("old: {image: redis, tmpfs: /data}, declined: {image: redis}"), "--data", "declined:none")
+    services = "old: {image: redis}, declined: {image: redis}, new: {image: redis}"
+    Path("../shop/compose.yaml").write_text(compose(services)["compose.yaml"])
+    for _ in range(2):
+        assert run_skep("add", "shop", "--update").code == 0
+        assert [*map(site.volumes, ("old", "declined", "new"))] == [{}, {}, {"/data": "path.new-data"}]
+
+
+def test_a_built_program_is_asked_once_for_its_data(site):
+    site.type("/app/storage")
+    asked = site.added(compose("worker: {build: .}, web: {build: ., expose: [80]}, tool: {image: app}"))
+    assert re.findall(r"Which folders of (\w+)", asked) == ["web"]
+    assert site.volumes() == {"/app/storage": "path.web-storage"}
+    site.type()
+    assert run_skep("add", "shop", "--update").err == ""
 
 
 def test_the_full_path_of_a_database_outranks_its_bare_name(site):

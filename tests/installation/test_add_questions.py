@@ -35,7 +35,7 @@ def test_one_run_lists_all_questions(site):
 
 
 def test_a_terminal_asks_only_the_questions_that_arise(site):
-    site.type("api", "8000")
+    site.type("none", "api", "8000")
     told = site.added(compose("web: {build: .}, api: {build: .}"), *DOMAIN)
     assert "container of web" not in told
     assert site.service("api")["x-skep"]["port"] == 8000

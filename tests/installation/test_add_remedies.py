@@ -39,13 +39,13 @@ def test_one_refusal_has_all_questions_and_a_command_that_works(site):
 
 
 def test_all_further_ports_are_one_question(site):
-    site.type("closed")
+    site.type("none", "closed")
     assert "adminer:8080, mail:25" in site.added(compose(TOOLS), *DOMAIN)
     assert ports(site) == []
 
 
 def test_each_port_is_closed_open_or_a_path(site):
-    site.type("ask", "/PATH", "/db", "/mail", "open")
+    site.type("none", "ask", "/PATH", "/db", "/mail", "open")
     asked = site.added(compose(TOOLS), *DOMAIN)
     assert asked.count("none of the choices") == 2
     assert ports(site) == [25]

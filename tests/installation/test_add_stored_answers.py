@@ -25,8 +25,9 @@ def site(tmp_path, monkeypatch):
     [(LONE, ()), (MOUNTED, CODE), (compose("web: {build: .}") | {"Dockerfile": "FROM a\nVOLUME /app/media"}, ())],
 )
 def test_the_advised_update_adds_the_volume(site, files, flags):
-    [command] = re.findall(r"`skep (add shop --update .*)`", site.added(files, *flags))
-    result = run_skep(*shlex.split(command.replace("PATH", "/app/media")))
+    advised = re.findall(r"`skep (add shop --update .*)`", site.added(files, *flags))
+    [command] = {command.replace("PATH", "/app/media") for command in advised}
+    result = run_skep(*shlex.split(command))
     assert (result.code, result.err) == (0, "")
     assert "/app/media" in site.volumes()
 

@@ -29,7 +29,7 @@ async def with_database(site: ServedSite) -> None:
 
 
 async def advice(site: ServedSite) -> str:
-    await site.clock.sleep(60)
+    await site.clock.sleep(90)
     [problem] = [problem for problem in await site.core.status.problems() if problem.reason == "UnsavedDatabase"]
     return problem.advice
 

@@ -17,6 +17,9 @@ SHUTDOWN_LISTS = "the hosts' shutdown hooks"
 LOOK_S = 10.0
 """The pause between two steps, and so before the next try after a failure."""
 
+RESEND_S = 60.0
+"""The pause before a host with found data gets the same list again. Its hook may have come or gone."""
+
 SEND_S = 20.0
 """The time for a host to take its list. An unresponsive one delays the next lists of the others."""
 
@@ -32,8 +35,8 @@ class ShutdownLists:
         self._records = records
         self._hosts = hosts
         self._control = control
-        self._sent: dict[str, Mapping[str, str]] = {}
-        """By node ID, the list that its host is known to have."""
+        self._sent: dict[str, tuple[Mapping[str, str], float]] = {}
+        """By node ID, the list that its host is known to have, and the monotonic time at which it got that."""
         self._hooked: dict[str, bool] = {}
         """By node ID, whether its host has a hook and has taken its last list. A host counts until it fails."""
         self.alarm = Alarm(hosts.clock)
@@ -54,9 +57,11 @@ class ShutdownLists:
         return self._hosts.clock.wall_s() + LOOK_S
 
     async def _send(self, host: HostRecord, names: Mapping[str, str]) -> None:
-        """Send a list unless the host has it. A host with data and no hook is asked again: an install may add one."""
+        """Send a list, unless the host has it and it is empty or recent."""
         node_id = host.node_id
-        if self._sent.get(node_id) == names and (self._hooked[node_id] or not names):
+        now_s = self._hosts.clock.monotonic_s()
+        sent, sent_s = self._sent.get(node_id, (None, 0.0))
+        if sent == names and (not names or now_s - sent_s < RESEND_S):
             return
         self._sent.pop(node_id, None)
         try:
@@ -67,4 +72,4 @@ class ShutdownLists:
         except (SkepError, TimeoutError):
             self._hooked[node_id] = False
         else:
-            self._sent[node_id] = names
+            self._sent[node_id] = names, now_s
