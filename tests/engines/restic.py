@@ -1,7 +1,9 @@
 """Debian 13's restic and rclone: the image for backups, an image of rclone, and a server for repositories."""
 
+import hashlib
 import json
 import os
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,6 +13,7 @@ from pathlib import Path
 from skep.docker.node_image import RESTIC_IMAGE, SEARCH, Entry, libraries, restic_entries
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines import debian
+from tests.engines.cache import cached
 from tests.engines.host import NAME_SERVER, HostEngine
 from tests.engines.ports import reserved_port
 from tests.engines.s3 import listens
@@ -20,8 +23,19 @@ PASSWORD = "Zq7Xpassword"
 
 
 def programs() -> Path:
-    """A folder with only `restic` and `rclone`. With it on a server's PATH, `skep image restic` works."""
-    return debian.programs("restic", "rclone")
+    """A folder with only `restic` and `rclone`. With it on a server's PATH, `skep image restic` works.
+
+    `SKEP_TEST_RESTIC` names another restic, such as that of the default `backup_image`.
+    """
+    usual = debian.programs("restic", "rclone")
+    if not (other := os.environ.get("SKEP_TEST_RESTIC")):
+        return usual
+
+    def copy(folder: Path) -> None:
+        shutil.copy(usual / "rclone", folder)
+        shutil.copy(other, folder / "restic")
+
+    return cached("other-restic", hashlib.sha256(Path(other).read_bytes()).hexdigest(), copy)
 
 
 def build_restic(engine: HostEngine, image: str = RESTIC_IMAGE) -> str:
