@@ -76,6 +76,14 @@ def test_a_new_server_sends_no_heartbeat_before_it_can_be_paused(is_rebuild: boo
     run(main)
 
 
+def test_a_paused_copy_can_get_a_repository_of_its_own():
+    async def body(site: ServedSite) -> None:
+        await site.core.site_pause.pause("ann")
+        assert [delivery.change for delivery in await site.deliver("secret")] == ["created"]
+
+    served(body)
+
+
 def test_a_paused_site_reads_its_repository_and_refuses_to_write() -> None:
     async def body(site: ServedSite) -> None:
         await site.deliver("secret")

@@ -119,7 +119,7 @@ class ResticJobs:
         On a plain Engine this may have to pull the image. LoginsTakenError means that it must wait for other jobs.
         """
         for order in orders:
-            self._require_allowed(order.action)
+            self._require_allowed(order)
         first = orders[0]
         self._progress.pop(first.name, None)  # the log of a removed job has results that the new one must earn again
         site = await self._site(first)
@@ -137,8 +137,11 @@ class ResticJobs:
             await driver.prepare(job)
             await driver.create(job)
 
-    def _require_allowed(self, action: Action) -> None:
-        if self.pause.is_on and not isinstance(action, ReadOnly | Init):  # no other site uses a new repository
+    def _require_allowed(self, order: Order) -> None:
+        """Raise RejectedError if the order must not run. A repository that an install creates is no other site's."""
+        action = order.action
+        is_of_install = isinstance(action, Init) and order.candidate is not None
+        if self.pause.is_on and not (isinstance(action, ReadOnly) or is_of_install):
             raise RejectedError(self.pause.refusal())
         others = (passing.action for passing in self._passing.values())
         forgotten = (id for other in others if isinstance(other, Forget) for id in other.snapshots)
