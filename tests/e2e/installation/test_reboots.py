@@ -143,9 +143,7 @@ def test_a_reboot_loses_no_file_and_completes_no_task(stacks: dict[str, Notes], 
         assert host.run(f"cat {log_of(schema)}/runs").split() == ["began", "began", "ended"]
 
         notes.ask("/uploads?0")
-        with notes.editing() as stack:
-            stack["services"]["web"]["environment"]["RELEASE"] = "2"
-        notes.add_mounts("web", notes.deploy(exits=1))
+        notes.add_mounts("web", " ".join(computer.skep("restart", store, "web", exits=1).split()))
         notes.deploy("--fill", f"{store}_web-database={first['web']}")
     assert (notes.rows("/sqlite") >= set(rows), notes.rows("/uploads") >= {0, *uploads}) == (True, True)
     eventually(lambda: kept(host), {first["worker"]})
@@ -165,10 +163,10 @@ def test_a_restart_of_docker_runs_the_hook_and_a_crash_does_not(stacks: dict[str
     host.run("systemctl restart docker")
     assert restarted in kept(host)
     crashed = await_worker(but=restarted)
-    pid = host.run(DOCKER_PID)
-    host.run(f"kill -KILL {pid}")
-    eventually(lambda: host.run(DOCKER_PID) in (pid, "0"), False)
-    eventually(lambda: crashed in kept(host), True)
+    host.run("systemctl kill --kill-whom=main --signal=KILL docker")
+    eventually(
+        lambda: host.call("docker ps --quiet --filter=name=containerd_worker").stdout.strip() in ("", crashed), False
+    )
     journal = host.run("journalctl --boot --unit=docker --output=cat")
     assert [line[-12:] for line in journal.splitlines() if line.startswith("skep keeps container")] == [restarted]
 

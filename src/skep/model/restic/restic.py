@@ -362,7 +362,7 @@ OfUpkeep = Prune | Check | ListKeys | AddKey | RemoveKey
 Action = Init | Lock | Backup | Confirm | Discard | Restore | Read | ListSnapshots | Measure | _OfSets | OfUpkeep
 
 ReadOnly = Restore | Read | ListSnapshots | Measure | ListSets | CopyVolume | FetchBuild | Idle
-"""The actions that write nothing to a repository, not even a lock. A paused site runs these, and an install's `Init`."""
+"""The actions that write nothing to a repository, not even a lock. A paused site runs these, and a first `Init`."""
 
 
 @dataclass(frozen=True, slots=True)
