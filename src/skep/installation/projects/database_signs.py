@@ -24,7 +24,7 @@ _REDIS_DATA = "/data"
 _REDIS_TOOL = re.compile(r"\b(?:redis|valkey|keydb)-(?:cli|sentinel|benchmark)\b|--sentinel")
 _REDIS_SERVER = re.compile(r"^-|\b(?:redis|valkey|keydb)-server\b(?!.*--sentinel)")
 _NO_SNAPSHOTS = re.compile(r"""--save (?:""|''|(?= |$))""")
-_REDIS_FOLDER = re.compile(r"""--dir ["']?(/[^\s"'$]*)""")
+_REDIS_FOLDER = re.compile(r"""--dir ["']?(/[\w./-]+)(?![^\s"'])""")
 _SERVER_URL = re.compile(r"(?:jdbc:)?(?:postgres|mysql|mariadb|mongodb|mssql|sqlserver)[\w+]*://")
 
 _SQLITE_URL = re.compile(r"""\bsqlite3?(?:\+\w+)?:(?P<path>[^\s"'`?;]*)""", re.IGNORECASE)
