@@ -24,7 +24,7 @@ from skep.model.installation.installed import Installed
 from skep.model.leadership import Host
 from skep.model.restic.restic import Repository
 from skep.model.source.source import SourceOptions
-from skep.model.views.views import Caller, KeyView
+from skep.model.views.views import ApplyOptions, Caller, KeyView
 from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor
@@ -213,9 +213,10 @@ class Simulation:
             self.core = None
             await life.kill()
 
-    async def apply(self, *documents: object) -> None:
+    async def apply(self, *documents: object, losses: tuple[str, ...] = ()) -> None:
         assert self.core is not None
-        await self.core.commands.apply([SourceFile("sim", texts(documents))], Caller("sim"))
+        options = ApplyOptions(accepted_losses=losses)
+        await self.core.commands.apply([SourceFile("sim", texts(documents))], Caller("sim"), options)
 
     async def delete(self, *documents: dict[str, object], losses: tuple[str, ...] = ()) -> None:
         assert self.core is not None

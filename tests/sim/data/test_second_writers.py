@@ -143,7 +143,7 @@ async def test_a_rollback_starts_no_twin_of_a_service_that_it_keeps(shop):
 async def test_a_volume_is_not_free_while_the_release_that_drops_it_may_be_undone(shop):
     await shop.sim.apply(stored_in("notes"))
     await shop.settle()
-    await shop.sim.apply(stored_in("notes", Mounts=[]))
+    await shop.sim.apply(stored_in("notes", Mounts=[]), losses=("notes",))
     await shop.sim.clock.sleep(3)
     with pytest.raises(InvalidError, match="memos would write to volume notes while notes still does"):
         await shop.sim.apply(stored_in("memos"))

@@ -481,6 +481,6 @@ async def test_a_workload_keeps_its_pin_through_releases_scales_and_an_undo(shop
         await shop.settle()
         assert shop.pins("notes") == ("notes",)
     shop.sim.world.mark_bad("web:2")
-    await shop.sim.apply(notes(Image="web:2", Mounts=[]))
+    await shop.sim.apply(notes(Image="web:2", Mounts=[]), losses=("notes",))
     await shop.sim.clock.sleep(300)
     assert (shop.runs_on("notes"), shop.copies("notes"), shop.pins("notes")) == (home, home, ("notes",))
