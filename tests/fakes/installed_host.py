@@ -371,7 +371,7 @@ class FakeHost:
             self._require(self.state.has_docker, "docker: not found")
         return BuilderDisk(self.disk, f"node-{self.address}", self.image_bytes if self.images.keys() & images else 0)
 
-    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None], *, yields: bool) -> None:
         kills_before = self.memory_kills
         while True:
             on_sample(BuilderSample(self.disk, self.memory_kills - kills_before))

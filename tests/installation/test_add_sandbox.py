@@ -12,6 +12,7 @@ from skep.installation.stack_files import sandbox_reader
 from skep.model.domains.passwords import PASSWORD_VARIABLE, password_digest
 from skep.model.errors import InvalidError
 from tests.cli.shell import run_skep
+from tests.engines.git import commit
 from tests.installation.folders import contents
 from tests.installation.projects import DOMAIN, Site, compose
 from tests.proxy_files import PROXY_0_7
@@ -53,9 +54,9 @@ class Sandboxed(Site):
         self.shop(f"services: {{{', '.join(services)}}}")
 
     def copy(self, *flags):
-        """The output of an `add` that succeeds."""
+        """The output of an `add` that writes the sandbox."""
         result = run_skep("add", "staging", "--sandbox-of", "shop", *flags)
-        assert result.code == 0, result.err
+        assert result.code == ("cannot be deployed yet" in result.err), result.err
         assert "live-" not in result.out + result.err + STAGING.read_text()
         return result.out + result.err
 
@@ -98,8 +99,13 @@ def test_without_a_terminal_the_printed_commands_complete_it(site, monkeypatch):
     site.with_values()
     told = site.copy("--inherit", "ZONE", "--env", "STRIPE=test")
     assert "inherit DB." in told
-    commands = re.findall(r"`skep ((?:env|secret) set [^`]+)`", told)
-    assert commands == ["env set staging DB", "env set staging SMTP", "secret set staging.key"]
+    assert [told.count(name) for name in ("SMTP", "the secret key")] == [1, 1]
+    of_variable, of_secret = re.findall(r"`skep ((?:env|secret) set [^`]+)`", told)
+    commands = [
+        of_variable.replace("NAME", "DB"),
+        of_variable.replace("NAME", "SMTP"),
+        of_secret.replace("NAME", "key"),
+    ]
     for command in commands:
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"it's my own #1\n")))
         result = run_skep(*shlex.split(command))
@@ -150,8 +156,33 @@ def test_an_address_with_a_path_gets_its_domain_only_by_consent(site):
     web = "{image: a, env_file: .env, x-skep: {domain: shop.test, port: 80}}"
     site.shop(f"services: {{web: {web}}}", env="HOOK=https://shop.test/live-token\nPING=https://shop.test/ping/\n")
     site.type("e", "i")
-    assert "got the sandbox's domain: PING." in site.copy(*OWN_DOMAIN)
+    assert "replaces production's in PING." in site.copy(*OWN_DOMAIN)
     assert site.environment(name="pr").items() >= {"HOOK": "", "PING": "https://pr.dev.test/ping/"}.items()
+
+
+@pytest.mark.parametrize("is_added", [True, False])
+def test_samples_and_the_names_of_a_database_are_inherited_unasked(site, is_added):
+    sample = (
+        "DB_HOST=localhost\nZONE=Europe/Oslo\nFROM=a@example.org\nAPP_KEY=ab12\nMAP_KEY_ID=cd34\nMAIL=smtp://a:b@mail\n"
+    )
+    env = sample.replace("localhost", "db").replace("a@example", "live-a@shop") + "NAME=store\nDB_PASS=live-kV9-x7Qp\n"
+    web = "web: {build: ., env_file: .env}"
+    db = "db: {image: 'postgres:17', environment: {POSTGRES_DB: '${NAME}', POSTGRES_PASSWORD: '${DB_PASS}'}}"
+    project = Path("..", "code").resolve()
+    project.mkdir()
+    (project / "Dockerfile").write_text("FROM a\n")
+    (project / ".env.example").write_text(sample)
+    commit(project)
+    (project / ".env.sample").write_text(env)
+    site.shop(
+        f"services: {{{web.replace('build: .', 'image: a' if is_added else f'build: {project}')}, {db}}}", env=env
+    )
+    if is_added:
+        SHOP.with_name("generated.yaml").write_text(f"x-add: {{project: {project}}}")
+    site.type(*"ggggg")
+    told = site.copy()
+    assert "no secrets: DB_HOST, NAME, ZONE." in told
+    assert re.findall(r"Variable (\w+)", told) == ["APP_KEY", "DB_PASS", "FROM", "MAIL", "MAP_KEY_ID"]
 
 
 def test_flags_spare_their_questions(site):
@@ -221,7 +252,7 @@ def test_variables_with_only_addresses_get_its_domain(site, rules):
     environment = "{HOSTS: 'shop.test,localhost', FROM: a@shop.test, URL: '${URL}', API: 'https://${HOST}/'}"
     web = f"{{image: a, env_file: .env, environment: {environment}, x-skep: {{domain: '${{HOST}}', port: 80}}}}"
     site.shop(f"services: {{web: {web}}}\n{rules}", env="HOST=shop.test\nURL=https://shop.test/\n")
-    assert "got the sandbox's domain: HOST, URL." in site.copy(*OWN_DOMAIN)
+    assert "whose values are no secrets: HOST, URL." in site.copy(*OWN_DOMAIN)
     expected = {"HOSTS": "pr.dev.test,localhost", "FROM": "a@shop.test", "HOST": "pr.dev.test"}
     assert site.environment(name="pr").items() >= expected.items()
     assert site.environment(name="pr")["URL"] == site.environment(name="pr")["API"] == "https://pr.dev.test/"

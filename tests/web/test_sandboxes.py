@@ -12,7 +12,7 @@ from tests.web.test_transfers import open_shop
 pytestmark = pytest.mark.slow
 
 
-def test_a_rescue_stands_apart_with_its_age_and_its_removal_needs_consent(page: Page, site: Site) -> None:
+def test_a_rescue_stands_apart_with_its_age_and_its_removal_asks(page: Page, site: Site) -> None:
     open_shop(site)
     site.call(site.core.sets.start, StackTransferRequest(StackTransferKind.BACKUP, "shop", "ann"))
     site.skip(60)
@@ -29,4 +29,4 @@ def test_a_rescue_stands_apart_with_its_age_and_its_removal_needs_consent(page: 
     expect(page.locator("main")).to_contain_text("rescue of shop, 3 min old")
     assert_usable_in_all_looks(page)
     page.get_by_role("button", name="Remove…").click()
-    expect(page.get_by_role("dialog")).to_contain_text("the data of the rescue is deleted with it, in rescue_data")
+    expect(page.get_by_role("dialog")).to_contain_text("deletes its volumes")

@@ -13,6 +13,12 @@ from pathlib import Path
 from skep.specs.compose.builds import ServiceBuild
 from skep.system.files import read_limited
 
+BUILT_IN = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
+"""A bundler writes such variables into the pages, so only their values during the build count."""
+
+OF_OTHERS = (".git", "node_modules", "site-packages", "vendor")
+"""The folders whose files are not the project's own."""
+
 _COPY = re.compile(r"^[ \t]*(?:COPY|ADD)[ \t]+(.+)", re.IGNORECASE | re.MULTILINE)
 _ARGUMENTS = re.compile(r"^[ \t]*ARG[ \t]+(.+)", re.IGNORECASE | re.MULTILINE)
 _WILDCARDS = {"**/": "(?:.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
@@ -43,7 +49,7 @@ class CopiedFiles:
         self.ignore_file = Path(f"{_dockerfile(context, build)}.dockerignore")
         if name or not self.ignore_file.is_file():
             self.ignore_file = self._root / ".dockerignore"
-        lines = _text(self.ignore_file).splitlines()
+        lines = file_text(self.ignore_file).splitlines()
         self._rules = [line.strip() for line in lines if line.strip() and not line.startswith("#")]
 
     def has(self, path: str) -> bool:
@@ -72,7 +78,7 @@ class CopiedFiles:
 
 def dockerfile_text(context: Path, build: ServiceBuild) -> str:
     """The build's Dockerfile, with continued lines joined. Empty if it cannot be read."""
-    text = str(build.keys.get("dockerfile_inline", "")) or _text(_dockerfile(context, build))
+    text = str(build.keys.get("dockerfile_inline", "")) or file_text(_dockerfile(context, build))
     return re.sub(r"\\[ \t]*\n", " ", text)
 
 
@@ -123,7 +129,8 @@ def _expression(pattern: str) -> re.Pattern[str]:
     return re.compile(".*" if pattern == "." else f"{expression}(?:/.*)?")
 
 
-def _text(path: Path) -> str:
+def file_text(path: Path) -> str:
+    """The text of a file in a context. Empty if it cannot be read, which the build then reports."""
     try:
         return read_limited(path).decode("utf-8-sig", "replace").replace("\r\n", "\n")
     except OSError:

@@ -146,6 +146,14 @@ def require_current(root: Path, stacks: Iterable[FolderStack]) -> None:
         raise RefusedError("\n".join(refusals))
 
 
+def project_folders(root: Path, stack: FolderStack) -> set[Path]:
+    """The folders on this computer with the stack's source: the project of `skep add`, and the contexts of builds."""
+    home = root / STACKS / stack.owner
+    record = _record_in(home)
+    contexts = {_resolved(root, build.context) for build in stack.stack.builds if is_path(build.context)}
+    return contexts | ({_resolved(home, record.project)} if record else set())
+
+
 def _stack_file(home: Path) -> Path:
     return next(home / name for name in STACK_FILE_NAMES if (home / name).exists())
 

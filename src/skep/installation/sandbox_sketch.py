@@ -3,26 +3,30 @@
 import io
 import re
 import secrets as random
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedSeq, TaggedScalar
 
+from skep.installation.copies import project_folders
+from skep.installation.projects.published import sample_variables
 from skep.installation.projects.trial import with_changes
 from skep.installation.secrets import Secrets
 from skep.installation.stack_files import folder_files
+from skep.model.domains.address_map import name_pattern
 from skep.model.domains.domains import split_domain
 from skep.model.domains.passwords import PASSWORD_VARIABLE
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_SECRET, STACK_FILE_NAMES
 from skep.model.stack import StackService
-from skep.planner.sandboxes.addresses import name_pattern
-from skep.planner.sandboxes.fills import restored_passwords
+from skep.planner.sandboxes.addresses import host_names
+from skep.planner.sandboxes.fills import RESTORED_NAMES, restored_passwords
+from skep.specs.compose.encrypted_values import is_password
 from skep.specs.compose.env_edits import EnvText
 from skep.specs.compose.folder import FolderStack, read_sandbox
-from skep.specs.compose.release_jobs import release_job_names
 from skep.specs.compose.sandbox_values import WithheldError, own_secret
 from skep.specs.compose.shapes import EXTENSION
 from skep.specs.compose.variables import PROJECT_NAME
@@ -33,8 +37,8 @@ _STACK_NAME = f"${{{PROJECT_NAME}}}"
 _BESIDE_NAMES = re.compile(r"(?:https?://|localhost|127\.0\.0\.1|[/, ])*")
 """All that a list of addresses has apart from its names. Such a value tells nothing secret."""
 
-_PLAIN_ADDRESS = re.compile(r"[\w:/.,=?&%~+ -]+", re.ASCII)
-"""A value that stays as it is between double quotes."""
+_KEY_NAME = re.compile(r"(?:^|_)(?:KEYS?|SALT|PEPPER|DSN|WEBHOOK|HOOK|SID|PIN|PW)(?:_|$)", re.IGNORECASE)
+"""Further names of values that may open something, beside those of passwords."""
 
 _SWITCH = re.compile(r"true|false|yes|no|on|off|none|null|0|1", re.IGNORECASE)
 _SMALL_NUMBER = re.compile(r"-?\d{1,5}")
@@ -57,7 +61,6 @@ class SandboxSketch:
     """The sandbox `name` of the `original`, with the answers so far. Without a `domain`, it gets none.
 
     variables, secrets: its own values, by the names that the original has for them.
-    readdressed: the variables whose values it takes, with its own domain in place of the original's.
     """
 
     name: str
@@ -66,7 +69,6 @@ class SandboxSketch:
     inherited: list[str] = field(default_factory=list)
     variables: dict[str, str] = field(default_factory=dict, repr=False)
     secrets: dict[str, bytes] = field(default_factory=dict, repr=False)
-    readdressed: list[str] = field(default_factory=list)
     _password: str = field(default_factory=new_password, repr=False)
 
     # --- Domains
@@ -110,34 +112,44 @@ class SandboxSketch:
             dict.fromkeys(self._names[name] + path for name, path in map(split_domain, service.options.domains))
         )
 
-    def _own_address(self, value: str, beside: re.Pattern[str] = _BESIDE_NAMES) -> str:
-        """The value with the sandbox's names, if it has the original's, and the rest matches `beside`. Otherwise ""."""
-        if not self._names:
-            return ""
-        pattern = name_pattern(self._names)
-        rest, count = pattern.subn("", value)
-        is_address = count and beside.fullmatch(rest)
-        return pattern.sub(lambda match: self._names[match[0].lower()], value) if is_address else ""
-
     # --- Values
 
     def _values(self, name: str) -> list[str]:
         """The original's values of a variable, which may be in several files."""
         return [value for _, defined, value in self.original.stack.encrypted.defined if defined == name]
 
-    @property
-    def addresses(self) -> Mapping[str, str]:
-        """The variables that get the sandbox's domain. Those that have nothing but addresses need no question."""
-        found = {
-            name: own
-            for _, name, value in sorted(self.original.stack.encrypted.defined)
-            if (own := self._own_address(value, _PLAIN_ADDRESS if name in self.readdressed else _BESIDE_NAMES))
-        }
-        return {name: own for name, own in found.items() if name not in (*self.variables, *self.inherited)}
+    def harmless(self, names: Iterable[str], root: Path) -> list[str]:
+        """Those of these variables that the sandbox may inherit unasked. `root` is the installation's folder.
 
-    def has_address(self, name: str) -> bool:
-        """Whether this variable has a domain of the original, which the sandbox's can replace."""
-        return any(self._own_address(value, _PLAIN_ADDRESS) for value in self._values(name))
+        They are no passwords, and have a sample of the project, a service's name, a name that a restore needs, or
+        nothing but addresses, which the reader replaces.
+        """
+        samples = {pair for project in project_folders(root, self.original) for pair in sample_variables(project)}
+        services = self.original.stack.project.section("services")
+
+        def is_harmless(name: str, value: str) -> bool:
+            if is_password(name, value) or (_KEY_NAME.search(name) and not _SWITCH.fullmatch(value)):
+                return False
+            is_public = (name, value) in samples or value in services or self._is_address(value)
+            return is_public or name in self._database_names
+
+        known = ((name, self._values(name)) for name in names)
+        return [name for name, values in known if values and all(is_harmless(name, value) for value in values)]
+
+    def _is_address(self, value: str) -> bool:
+        """Whether a value has domains of the original for which the sandbox has its own, and nothing else."""
+        rest, count = name_pattern(host_names(self.original.spec.contents)).subn(r"\g<login>", value)
+        return bool(self.has_password and count and _BESIDE_NAMES.fullmatch(rest))
+
+    @cached_property
+    def _database_names(self) -> set[str]:
+        """The variables from which a database takes its name, or that of its user."""
+        found = set()
+        for service in self.original.stack.project.section("services").values():
+            environment = service.section("environment")
+            for variable in environment.keys() & RESTORED_NAMES:
+                found |= {variable, *re.findall(r"\$\{?(\w+)", environment.at(variable).template)}
+        return found
 
     def is_switch(self, name: str) -> bool:
         """Whether this variable is only true, false or a small number."""
@@ -159,7 +171,6 @@ class SandboxSketch:
         """The secrets to write, with the `.env`."""
         password = {PASSWORD_VARIABLE: self._password} if self.has_password else {}
         dotenv = EnvText("", "").changed(password | self.variables)
-        dotenv += "".join(f'{name}="{value}"\n' for name, value in self.addresses.items())
         files = {own_secret(self.name, name): value for name, value in self.secrets.items()}
         return files | ({self.name + ENV_SECRET: dotenv.encode(errors="surrogateescape")} if dotenv else {})
 
@@ -182,27 +193,9 @@ class SandboxSketch:
         return {STACK_FILE_NAMES[0]: (_HEADING.format(of=of) + text.getvalue()).encode()}
 
     def _overrides(self) -> Iterator[tuple[str, dict[str, object]]]:
-        """The services that need their own domain, or their own addresses in variables."""
-        project = self.original.stack.project
-        routed = {service.name: service for service in self._routed}
-        for name, service in project.section("services").without(*release_job_names(project)).items():
-            written = service.section("environment")
-            variables = (
-                (variable, self._own_address(value or ""))
-                for variable, value in written.items()
-                if written.at(variable).path and not self._takes_address(written.at(variable).template)
-            )
-            override: dict[str, object] = {}
-            if environment := {variable: value for variable, value in variables if value}:
-                override["environment"] = environment
-            if name in routed:
-                override[EXTENSION] = {"domain": _single(self._domains_of(routed[name]) if self.domain else [])}
-            if override:
-                yield name, override
-
-    def _takes_address(self, template: str) -> bool:
-        """Whether a value refers to one of the sandbox's own variables."""
-        return any(name in self.addresses or name in self.variables for name in re.findall(r"\$\{?(\w+)", template))
+        """The services that need their own domain, or none."""
+        for service in self._routed:
+            yield service.name, {EXTENSION: {"domain": _single(self._domains_of(service) if self.domain else [])}}
 
     # --- The trial
 

@@ -12,8 +12,14 @@ SANDBOX_LABEL = "skep.sandbox"
 OUTSIDE_LABEL = "skep.sandbox.outside"
 """Marks a service of a sandbox that has a way out."""
 
+YIELDS_LABEL = "skep.sandbox.yields"
+"""Marks a service whose containers get `SANDBOX_SHARES`. Those that skep 0.9 has deployed lack it."""
+
 SANDBOXES_NETWORK = "proxy-sandboxes"
 """The internal network on which the proxies reach the services of all sandboxes."""
+
+SANDBOX_SHARES = 64
+"""The weight of a sandbox's containers and builds for busy CPUs, beside Docker's default of 1024."""
 
 PREVIEWS_MAX = 3
 """The previews that a sandbox may have at once, unless its file says otherwise. They share production's memory."""

@@ -92,6 +92,7 @@ class ServiceOptions:
     password: the `password_digest` of the login before its domains. It is hidden like a variable.
     public_ports: the containers' ports that would be private without their written `mode: ingress`.
     open_path: its paths may lack the middlewares that guard the rest of their names.
+    callers: the other host names of its sandbox that have its password. Their pages may call it.
 
     The other fields are those of `WorkloadSpec`.
     """
@@ -134,6 +135,7 @@ class ServiceOptions:
     samples: tuple[str, ...] = ()
     kept_samples: tuple[str, ...] = ()
     open_path: bool = False
+    callers: tuple[str, ...] = ()
 
     @property
     def routed_names(self) -> tuple[str, ...]:

@@ -198,7 +198,7 @@ def restore_stack(
 
 def remove_rescue(name: str) -> str:
     """Remove a rescue with its data."""
-    return f"skep stack rm {name} --accept-loss {name} --wait"
+    return f"skep stack rm {name} --yes --wait"
 
 
 def accept_loss(*names: str) -> str:

@@ -74,7 +74,7 @@ _FIELDS = {
     "x-skep.ca_file": ("Ca",),
     "x-skep.connect_to": ("ConnectTo",),
     "x-skep.database": ("Database",),
-    "x-skep.domain": ("Domain",),
+    "x-skep.domain": ("Domain", "Callers"),
     "x-skep.dump": ("Dump",),
     "x-skep.dump_of": ("DumpOf",),
     "x-skep.expect_status": ("ExpectStatus",),

@@ -103,6 +103,7 @@ class OptionsPart(Properties):
     samples: tuple[str, ...] = ()
     kept_samples: tuple[str, ...] = ()
     open_path: bool = False
+    callers: tuple[Annotated[str, validated_by(redirect_fault)], ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -77,6 +77,7 @@ def shown_settings(options: ServiceOptions) -> dict[str, str]:
         "DomainPort": str(options.port or ""),
         "Middlewares": ", ".join(options.middlewares),
         "OpenPath": "true" if options.open_path else "",
+        "Callers": ", ".join(options.callers),
         "Redirect": ", ".join(options.redirects),
         "RequestAlerts": "" if options.request_alerts else "false",
         "Hold": "" if options.hold else "false",

@@ -1,7 +1,9 @@
 """A real build on a host with little memory and a small disk, beside a container that must survive it."""
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -26,7 +28,7 @@ from tests.engines.sshd import closing_ssh
 pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
 BASE = 'FROM scratch\nCOPY busybox /bin/\nRUN ["/bin/busybox", "--install", "/bin"]\n'
-Build = Callable[[str], Awaitable[None]]
+Build = Callable[..., Awaitable[None]]
 
 
 def holding(mib: int, seconds: int) -> str:
@@ -48,10 +50,10 @@ async def build(host: SshHost, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     async with closing_ssh((*host.network.enter, "ssh")) as ssh:
         builder = ssh_host.SshHost(ssh, host.address, ssh_target(f"ssh://admin@{host.address}"), Passphrases())
 
-        async def run(step: str) -> None:
+        async def run(step: str, *, yields: bool = False) -> None:
             (context / "Dockerfile").write_text(f"{BASE}RUN {step}\n")
             guard = BuildGuard(Terminal(is_confirmed=True), ["web:1"], lambda *_: "")
-            async with guard.building(builder), builder.engine_socket() as engine:
+            async with guard.building(builder, yields=yields), builder.engine_socket() as engine:
                 await bake_of(context, {}, "web").run(engine, {"web": "web:1"})
 
         yield run
@@ -86,6 +88,22 @@ async def test_a_build_dies_before_a_larger_database(host: SshHost, build: Build
     assert host.run(read_scores) == scores
     assert kills(host) > kills_before
     eventually(lambda: processes(host, "perl"), [])
+
+
+async def test_only_the_build_of_a_sandbox_yields_the_cpu(host: SshHost, build: Build) -> None:
+    def low_groups() -> list[str]:
+        weights = "find /sys/fs/cgroup/ -name cpu.shares -o -name cpu.weight"
+        return host.call(f"{weights} | xargs grep -lxE '64|6'").stdout.split()
+
+    for yields in (True, False):
+        building = asyncio.create_task(build(f"tail -f /dev/null; echo {yields}", yields=yields))
+        await asyncio.to_thread(eventually, lambda: len(processes(host, "tail")), 1)
+        [step] = processes(host, "tail")
+        await asyncio.to_thread(eventually, partial(host.run, f"echo -n $(cat /proc/{step}/oom_score_adj)"), "1000")
+        assert [group.split("/")[-2] for group in low_groups()] == ["buildkit"] * yields
+        host.run(f"kill -KILL {step}")
+        await building
+        await asyncio.to_thread(eventually, low_groups, [])
 
 
 async def test_a_build_that_takes_the_disks_reserve_is_stopped(host: SshHost, build: Build) -> None:

@@ -51,7 +51,7 @@ def test_ten_deleted_rows_return_while_the_site_runs_on(laptop: Laptop) -> None:
             paste(laptop, start.replace(" ID ", f" {backup} "))
             paste(laptop, move_rows)
             assert re.search(r"^rescue +album +1/1 ", laptop.skep("status"), re.M)
-            assert "--accept-loss rescue" in laptop.skep("stack", "rm", "rescue", exits=1)
+            assert "add --yes" in laptop.skep("stack", "rm", "rescue", exits=1)
             paste(laptop, remove)
         assert {*confirmed} == {f"new-{number}" for number in range(len(confirmed))}
         assert project.state()["photos"] == {name: name for name in (*deleted, *confirmed)}

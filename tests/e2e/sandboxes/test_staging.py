@@ -91,13 +91,13 @@ def install_production(project: DjangoProject) -> None:
 
 def add_staging(project: DjangoProject) -> None:
     laptop = project.laptop
-    added = laptop.skep("add", "staging", "--sandbox-of", STACK, "--domain", domain_of("staging"))
+    added = laptop.skep("add", "staging", "--sandbox-of", STACK, "--domain", domain_of("staging"), exits=1)
     assert "cannot be deployed yet" in added
     assert "lacks DB_PASSWORD, PAYMENT_KEY, SECRET_KEY" in laptop.skep("deploy", "staging", "--yes", exits=1)
     assert "No changes" in laptop.skep("deploy", "--yes")
     laptop.skep("env", "set", "staging", "PAYMENT_KEY=test", "DB_PASSWORD=only-for-staging")
     file = laptop.folder / "stacks/staging/compose.yaml"
-    file.write_text(file.read_text().replace("inherit: []", "inherit: [SECRET_KEY]"))
+    file.write_text(file.read_text().replace("inherit: [", "inherit: [SECRET_KEY, "))
     commit(laptop.folder)
     assert domain_of("staging") in laptop.skep("deploy", "staging", "--yes")
     assert git(laptop.folder, "status", "--porcelain") == ""

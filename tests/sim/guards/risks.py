@@ -135,7 +135,10 @@ def filled_mount_dropped(site: Site, road: Road) -> None:
 def rescue_deleted(site: Site, road: Road) -> None:
     site.name = "rescue"
     passes(site, roads.RESCUE, "--yes")
-    needs_its_name(site, road, "rescue", "deleted with it, in rescue_data")
+    refused(site, road, "deletes its volumes.*add --yes")
+    site.restic.repository.snapshots.clear()
+    refused(site, road, "deleted with it, in rescue_data.*and its backup is gone.*--accept-loss rescue`", "--yes")
+    passes(site, road, "--accept-loss rescue")
 
 
 def _add_group(site: Site, group: object, fields: dict[str, object]) -> None:

@@ -60,6 +60,7 @@ room                      #  #  #  #  #  #  #  i  #  #  #  d  d  d  d  d  d  d  
 future_backup             #  #  #  #  #  #  c  i  i  t  l  l  l  l  l  l  l  l  l  l  l  x  x
 other_stacks_volume       U  #  U  #  z  z  c  i  i  t  z  d  d  d  d  d  d  d  d  d  d  x  x
 sandboxs_data             U  #  U  #  O  U  c  i  i  t  l  l  l  l  l  l  l  l  l  l  l  x  x
+other_database_names      U  u  U  #  n  j  c  i  i  t  l  l  l  l  l  l  l  l  l  l  l  x  x
 shared_with_sandbox       a  a  a  a  #  j  a  a  a  a  f  #  #  #  #  #  #  #  #  #  #  x  x
 one_writer                a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  P  #  #  #  x  x
 running_transfer          #  #  #  #  v  Y  #  #  #  v  #  #  #  #  #  #  #  #  #  #  #  #  x

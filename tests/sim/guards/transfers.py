@@ -245,6 +245,14 @@ def sandboxs_data(site: Site, road: Road) -> None:
     refused(site, road, "the sandbox staging would replace", "--yes")
 
 
+def other_database_names(site: Site, road: Road) -> None:
+    """A sandbox gets no data that lacks the database which its clients ask for."""
+    site.name, site.source = "staging", "shop"
+    site.write_staging(db={"environment": {"POSTGRES_DB": "trial"}})
+    site.skep("deploy staging --yes")
+    refused(site, road, "staging_db would lose the database.*`inherit` the values behind POSTGRES_DB", "--yes")
+
+
 def shared_with_sandbox(site: Site, road: Road) -> None:
     """No sandbox shares a volume with a service outside it, whichever of the two comes second."""
     if road in (*roads.SANDBOXES, roads.RESCUE):

@@ -40,7 +40,7 @@ async def backed_up(app: Application) -> None:
 
 
 async def remove(app: Application) -> None:
-    await app.core.commands.delete(RESCUE, CONSENT)
+    await app.core.commands.delete(RESCUE, Caller("ann"))
     await app.sim.clock.sleep(60)
 
 
@@ -74,8 +74,6 @@ async def test_a_rescue_gets_the_backup_and_its_removal_leaves_only_the_original
     assert app.content("rescue_data").rows == app.sealed()[-1][DATA].rows
     assert app.runs_on("rescue_db") == app.labelled("rescue_data")
     assert not app.copies("rescue_uploads")
-    with pytest.raises(RefusedError, match=r"deleted with it, in rescue_data.*--accept-loss rescue"):
-        await app.core.commands.delete(RESCUE, Caller("ann"))
 
     await remove(app)
     assert await app.core.catalog.get(RESCUE) is None

@@ -1,18 +1,24 @@
 """Staging: its deploy beside the site's, its data, and the consent before it opens."""
 
 import json
+import re
 import shutil
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from skep.controller.alerts.results import ResultFinder
 from skep.controller.volume_backups.searches import FRESH_S
 from skep.model.alerts import Topic
+from skep.model.docker.engine import EngineInfo, Node
 from skep.model.sandboxes import SANDBOXES_NETWORK
 from skep.model.state import Event
+from tests.fakes.engine import FakeEngine
 from tests.fakes.restic import Content, SimSnapshot
 from tests.installation.folders import contents, record_builds_in
+from tests.sim.faults import _Engine
 from tests.sim.installation.roads import losses_in
 from tests.sim.own_hosts import A
 from tests.sim.sandboxes.site import SandboxSite
@@ -213,9 +219,88 @@ def test_a_name_of_production_is_refused_also_with_a_path(site: SandboxSite) -> 
         assert "shop.example.org belongs to shop_web" in site.refused("staging")
 
 
-def test_a_variable_with_the_domain_of_production_gets_a_warning(site: SandboxSite) -> None:
-    site.write_staging(environment={"BASE_URL": "https://shop.example.org/a", "FROM": "a@shop.example.org"})
-    assert "give the sandbox its own BASE_URL, under `environment`" in site.deploy()
+def test_the_key_of_an_api_is_in_no_output(site: SandboxSite) -> None:
+    api = {"image": "web:1", "x-skep": {"domain": "api-${COMPOSE_PROJECT_NAME}.dev.example.org", "port": 80}}
+    site.deploy()
+    site.write_staging(settings={"password": "long-enough-for-a-login"})
+    file = json.loads(Path("stacks/staging/compose.yaml").read_text())
+    file["services"]["web"]["command"] = ["serve", "https://api-staging.dev.example.org"]
+    file["services"]["api"] = api
+    site.write("staging", json.dumps(file))
+    told = site.deploy("staging --verbose")
+    [key] = re.findall(r"/\.key/(\w+)", str(specs(site, "staging_web")["ContainerSpec"]))
+    for command in ("status", "stack describe staging", "stack history staging", "stack rollback staging --dry-run"):
+        told += site.skep(command)
+    assert key not in told + json.dumps(site.admin.get("/v1/overview"))
+    assert "arning" not in site.deploy("staging --verbose")
+
+
+def specs(site: SandboxSite, service: str) -> Any:
+    return site.admin.site.site.swarm.services.named(service).spec["TaskTemplate"]
+
+
+@pytest.mark.parametrize(("version", "score"), [("26.1.5", None), ("27.0.1", 900)])
+def test_it_yields_memory_disk_and_cpu(
+    site: SandboxSite, monkeypatch: pytest.MonkeyPatch, version: str, score: int | None
+) -> None:
+    lowered: dict[str, int] = {}
+    nodes, info = _Engine.nodes, _Engine.info
+
+    async def newer_nodes(engine: FakeEngine, *filters: Any) -> list[Node]:
+        return [replace(node, engine_version=version) for node in await nodes(engine, *filters)]
+
+    async def newer_info(engine: FakeEngine) -> EngineInfo:
+        return replace(await info(engine), api_version="1.46" if score else "1.45")
+
+    async def set_cpu_shares(_: FakeEngine, container: str, shares: int) -> None:
+        assert container not in lowered
+        lowered[container] = shares
+
+    for name, method in {"nodes": newer_nodes, "info": newer_info, "set_cpu_shares": set_cpu_shares}.items():
+        monkeypatch.setattr(_Engine, name, method)
+    site.write_shop(logging={"driver": "syslog", "options": {"syslog-address": "udp://collector:514"}})
+    site.deploy("shop staging")
+    site.skep("stack restart staging web --wait")
+    site.sleep(120)
+    for service in ("staging_web", "staging_db"):
+        assert specs(site, service)["LogDriver"] == {
+            "Name": "json-file",
+            "Options": {"max-file": "2", "max-size": "10m"},
+        }
+    stored = site.admin.get("/v1/stacks/staging/spec")["Services"].values()  # the simulated Swarm drops new fields
+    assert {one["Spec"]["TaskTemplate"]["ContainerSpec"].get("OomScoreAdj") for one in stored} == {score}
+    assert specs(site, "shop_web")["LogDriver"]["Name"] == "syslog"
+    assert [*lowered.values()] == [64] * 3
+    assert "No changes" in site.deploy()
+
+
+def test_the_removal_of_its_original_names_it(site: SandboxSite) -> None:
+    site.deploy()
+    site.preview()
+    for stack, named in {"shop": ["pr", "staging"], "staging": ["pr"], "pr": [], "proxy": []}.items():
+        assert re.findall(r"the sandbox (\w+) runs on", site.skep(f"stack rm {stack} --dry-run")) == named
+
+
+def test_one_consent_opens_a_service_and_its_release_job(site: SandboxSite) -> None:
+    site.deploy()
+    site.write_staging(**{"x-skep": {"outside": True, "release": "exit 0"}})
+    assert losses_in(site.refused("staging")) == ["staging_db"]
+
+
+def test_a_rescue_goes_after_a_question_unless_its_backup_is_out_of_reach(site: SandboxSite) -> None:
+    site.back_up_shop()
+    for flags in ("--yes", "--accept-loss rescue"):
+        site.skep("stack restore shop db --as rescue")
+        site.await_transfer("rescue")
+        site.skep("wait stack/rescue")
+        assert "add --yes" in site.skep("stack rm rescue", code=1)
+        if "loss" in flags:
+            site.admin.restic.repository.cut = True
+            told = site.skep("stack rm rescue --yes", code=1)
+            assert "Try again" in told
+            assert "--accept-loss" not in told
+        site.skep(f"stack rm rescue {flags} --wait")
+        assert site.rows("rescue_data") == []
 
 
 def test_it_is_removed_after_its_folder(site: SandboxSite) -> None:

@@ -451,11 +451,11 @@ def test_an_encrypted_variable_is_set_or_inherited(site: Site, use: str) -> None
     assert site.environment()["KEY"] in ("", "none") if use != "a required one" else "KEY" in site.refusal()
 
 
-def test_the_refusal_lists_all_names_and_keeps_the_inherited_ones(site: Site) -> None:
+def test_the_refusal_lists_each_open_name_once(site: Site) -> None:
     site.shop("env_file: ../../secrets/mail.env.age, secrets: [key]", "secrets: {key: {file: ../../secrets/key.age}}")
     site.files |= {SHOP_ENV: "A=1\nB=2\nZONE=3", "secrets/mail.env.age": "C=4", "secrets/key.age": "5"}
     site.staging("inherit: [ZONE]")
-    with pytest.raises(WithheldError, match=r"`skep secret set staging.key`.*`inherit: \[ZONE, A, B, C, key\]`"):
+    with pytest.raises(WithheldError, match=r"lacks A, B, C, the secret key, because.*`skep secret set staging.NAME`"):
         site.read()
 
 

@@ -53,7 +53,7 @@ def add(
     For the proxy's stack, it adds the lines that this skep needs.
 
     --sandbox-of writes a stack that follows another one's files, with its own values, volumes, builds and domain. It
-    asks about each encrypted value of the original. --env and --inherit answer in advance.
+    asks about the original's encrypted values. --env and --inherit answer in advance.
 
     \b
     Examples:
@@ -107,8 +107,10 @@ def _add_or_update(
 def _add_sandbox(name: str, of: str, inherited: tuple[str, ...], answers: Answers) -> None:
     folder = Folder.open()
     old_format = folder.marker.format
-    add_sandbox(folder, name, of, answers.domain, inherited, answers.variables)
-    announce_format(folder, old_format)
+    try:
+        add_sandbox(folder, name, of, answers.domain, inherited, answers.variables)
+    finally:  # a sandbox that lacks values is written too
+        announce_format(folder, old_format)
 
 
 def _add(name: str, directory: str, answers: Answers, command: list[str], *, is_short: bool) -> None:

@@ -1,5 +1,6 @@
 """The commands that show and manage a deployed stack. Those that all kinds share are in `objects.py`."""
 
+from collections.abc import Collection
 from typing import Any
 
 from skep.cli.commands.workload_logs import print_logs
@@ -19,6 +20,7 @@ from skep.cli.responses import (
 )
 from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.cli.terminal.output import emit, flush, plain, say, show_whole, tell
+from skep.cli.terminal.question import ask, can_ask
 from skep.cli.views import stack_tables, tables
 from skep.cli.views.describe import fetch_advice, head, volumes_of
 from skep.cli.views.domain_lines import outage_text
@@ -218,6 +220,7 @@ def rollback(
 def rm(
     client: Client,
     names: tuple[str, ...],
+    confirmed: bool,
     losses: tuple[str, ...],
     dry_run: bool,
     if_generation: int | None,
@@ -233,8 +236,8 @@ def rm(
     installation, delete the stack's folder too, or the next deploy brings it back. To leave a stack running, use
     `skep stack free`. Aliases: remove, down.
 
-    A preview from `skep deploy --as` is deleted with its volumes. So is a rescue from `skep stack restore --as`, which
-    needs --accept-loss with its name.
+    A preview from `skep deploy --as` is deleted with its volumes. So is a rescue from `skep stack restore --as`, after
+    a question. If its backup is gone, that needs --accept-loss with its name.
 
     \b
     Examples:
@@ -249,6 +252,8 @@ def rm(
     if dry_run:
         report_dry_run([_plan_removal(client, path, condition, loss_query(losses)) for path in paths], form)
         return
+    if not confirmed:
+        _ask_about_rescues(client, [name for name in names if name not in losses], form)
     changes: list[ChangeView] = []
     errors = []
     for path in paths:
@@ -264,6 +269,20 @@ def rm(
         report_changes(client, changes, wait, timeout_s, form)
     if errors:
         raise CommandError("\n".join(errors))
+
+
+def _ask_about_rescues(client: Client, names: Collection[str], form: str) -> None:
+    """Raise CommandError unless the user agrees to delete the data of the rescues among these stacks."""
+    views = client.get("/v1/stacks", returns=list[KeyView]) if names else []
+    sandboxes = ((view["name"], view["sandbox"]) for view in views if not view["removed"])
+    rescues = [name for name, mark in sandboxes if name in names and mark and mark["kind"] == "rescue"]
+    if not rescues:
+        return
+    loss = f"the removal of {', '.join(rescues)} deletes its volumes, with all changes since its restore"
+    if not can_ask(form):
+        raise CommandError(f"{loss}. To go ahead, add --yes")
+    say(plain(f"Warning: {loss}."))
+    ask()
 
 
 def _plan_removal(client: Client, path: str, *query: str) -> PlanView:

@@ -326,6 +326,7 @@ def _stack_commands() -> tuple[Command, ...]:
     fixed = {"kind": "stack"}
     changes = (IF_GENERATION, WHY, *WAITS, OUTPUT)
     stacks = argument("names", metavar="NAME…", many=True, completes="stack")
+    yes = switch("confirmed", "--yes", help="Delete the data of a rescue without asking.")
     only_names = switch("quiet", "-q", "--quiet", help="Print only the names.")
     only_ids = switch("quiet", "-q", "--quiet", help="Print only the IDs.")
     no_trunc = switch("no_trunc", "--no-trunc", help="Print each replica on one line, however long.")
@@ -355,7 +356,7 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack pause", "objects:pause", [STACK, DRY_RUN, WHY, OUTPUT], fixed=fixed),
         Command("stack resume", "objects:resume", [STACK, DRY_RUN, WHY, *WAITS, OUTPUT], fixed=fixed),
         Command("stack free", "objects:free", [STACK, WHY, *WAITS, OUTPUT], fixed=fixed),
-        Command("stack rm", "stacks:rm", [stacks, ACCEPT_LOSS, DRY_RUN, DETACH, *changes]),
+        Command("stack rm", "stacks:rm", [stacks, yes, ACCEPT_LOSS, DRY_RUN, DETACH, *changes]),
     )
 
 

@@ -17,6 +17,7 @@ from skep.model.domains.domains import has_path, split_domain
 from skep.model.domains.passwords import LOGIN_USER, PASSWORD_VARIABLE
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_SECRET, SECRETS, STACK_FILE_NAMES
+from skep.model.remarks import Severity
 from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.sandboxes.addresses import host_names
 from skep.specs.compose.folder import FolderStack
@@ -29,14 +30,13 @@ _INTRODUCTION = (
     "and a key with which the application encrypts its data. Generate other keys and passwords, and give it test "
     "accounts for mail and payments."
 )
-_ADDRESS = " It has the domain of {of}, which `inherit` replaces by that of {name}."
 _DATABASE = " It is a database's password, which a restore of the data of {of} needs."
 
 
 def add_sandbox(
     folder: Folder, name: str, of: str, domain: str, inherited: Sequence[str], variables: Mapping[str, str]
 ) -> None:
-    """Write the sandbox `name` of the stack `of`. Without a terminal, the other values stay to be set."""
+    """Write the sandbox `name` of the stack `of`. Raises CommandError after that if it cannot be deployed yet."""
     secrets = Secrets.unlock(folder)
     require_new_name(folder, name)
     if "." in name:
@@ -50,11 +50,16 @@ def add_sandbox(
     _check_secrets(name, original)
     _check_domain(domain, original, stacks)
     sketch = SandboxSketch(name, original, domain, [*dict.fromkeys(inherited)], dict(variables))
+    harmless = sketch.harmless(sketch.undecided(secrets)[0], folder.path)
+    sketch.inherited += harmless
     if can_ask("table"):
         _ask_about_values(sketch, *sketch.undecided(secrets))
     write_stack(secrets, name, sketch.files(), sketch.own_secrets())
     say(f"Wrote {display_path(folder.stacks_path / name / STACK_FILE_NAMES[0])}, which is yours to edit.")
+    if harmless:
+        say(plain(f"It inherits these variables, whose values are no secrets: {', '.join(harmless)}."))
     say(*map(plain, _report(sketch, secrets)), *map(plain, _next_steps(sketch, secrets, stacks)))
+    _require_deployable(sketch, secrets)
 
 
 def _check_secrets(name: str, original: FolderStack) -> None:
@@ -86,10 +91,10 @@ def _ask_about_values(sketch: SandboxSketch, variables: Sequence[str], secrets: 
             variables = [name for name in variables if name not in switches]
     count = len(variables) + len(secrets)
     for number, name in enumerate(variables, start=1):
-        hint = _DATABASE if sketch.is_database_password(name) else _ADDRESS if sketch.has_address(name) else ""
-        question = f"{number}/{count} Variable {name}.{hint.format(of=of, name=sketch.name)}"
+        hint = _DATABASE.format(of=of) if sketch.is_database_password(name) else ""
+        question = f"{number}/{count} Variable {name}.{hint}"
         if (value := _value_of(question, _REPLIES)) is None:
-            (sketch.readdressed if hint is _ADDRESS else sketch.inherited).append(name)
+            sketch.inherited.append(name)
         else:
             sketch.variables[name] = value
     for number, name in enumerate(secrets, start=len(variables) + 1):
@@ -125,8 +130,6 @@ def _reply(question: str, replies: Sequence[str]) -> str:
 
 
 def _report(sketch: SandboxSketch, secrets: Secrets) -> Iterator[str]:
-    if sketch.addresses:
-        yield f"These variables got the sandbox's domain: {', '.join(sketch.addresses)}."
     if sketch.has_password:
         command = f"skep secret get {sketch.name}{ENV_SECRET}"
         yield f"Log in as {LOGIN_USER}. `{command}` prints the password as {PASSWORD_VARIABLE}."
@@ -135,22 +138,25 @@ def _report(sketch: SandboxSketch, secrets: Secrets) -> Iterator[str]:
     if not sketch.suits_previews:
         yield "For previews, put ${COMPOSE_PROJECT_NAME} into its domain, so that each gets a name of its own."
     try:
-        warnings = sketch.read(secrets).stack.warnings
+        stack = sketch.read(secrets).stack
     except InvalidError:
         return
-    own = f"/{sketch.name}/"
-    yield from (f"Warning: {warning}" for warning in warnings if own in warning.file)
+    for warning in (warning for warning in stack.warnings if f"/{sketch.name}/" in warning.file):
+        yield f"Note: {warning.message}." if stack.severity(warning) is Severity.NOTE else f"Warning: {warning}"
 
 
-def _next_steps(sketch: SandboxSketch, secrets: Secrets, stacks: Sequence[FolderStack]) -> Iterator[str]:
+def _require_deployable(sketch: SandboxSketch, secrets: Secrets) -> None:
     try:
         sketch.read(secrets)
     except InvalidError as error:
-        yield "It cannot be deployed yet:"
-        yield from (f"  {fault}" for fault in error.faults)
+        lines = [f"{sketch.name} is written, but cannot be deployed yet:", *(f"  {fault}" for fault in error.faults)]
         variables = error.variables if isinstance(error, WithheldError) else ()
         if passwords := [name for name in variables if sketch.is_database_password(name)]:
-            yield f"  To fill it with the data of {sketch.original.spec.name}, inherit {', '.join(passwords)}."
+            lines.append(f"  To fill it with the data of {sketch.original.spec.name}, inherit {', '.join(passwords)}.")
+        raise CommandError("\n".join(lines)) from None
+
+
+def _next_steps(sketch: SandboxSketch, secrets: Secrets, stacks: Sequence[FolderStack]) -> Iterator[str]:
     bodies = ((stack.spec.name, service.body) for stack in stacks for service in stack.spec.contents.services)
     apart = [name for name, body in bodies if is_proxy_spec(body) and not reaches_sandboxes(body)]
     if apart and sketch.has_password:

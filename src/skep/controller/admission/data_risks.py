@@ -1,8 +1,8 @@
 """Reads the facts about the risks to data: empty volumes, lost mounts, database versions, and unsaved data."""
 
 import asyncio
-from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 
 from skep.controller.admission.database_logins import DatabaseLogins
 from skep.controller.admission.database_versions import DatabaseChange, DatabaseVersions
@@ -28,6 +28,10 @@ from skep.planner.volumes.sharing import second_writer_risks
 from skep.planner.volumes.swaps import left_uses, namesake_risk, namesakes, swap_of, volume_uses
 from skep.planner.volumes.unmounts import Unmount, lost_mounts
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+
+RemovalRisks = Callable[[SpecDocument, Collection[str]], Awaitable[Sequence[Risk]]]
+"""Finds further risks of removing a stack or workload. It also gets the names whose loss is accepted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +45,7 @@ class DataRisks:
     unsaved: UnsavedGuard
     versions: DatabaseVersions
     logins: DatabaseLogins
+    of_removals: list[RemovalRisks] = field(default_factory=list)
 
     async def of_workload(self, spec: WorkloadSpec) -> list[Risk]:
         """The risks of a request that creates, changes or scales a single workload, apart from `of_containers`."""

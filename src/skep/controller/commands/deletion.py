@@ -9,14 +9,11 @@ from skep.controller.admission.leaving_hosts import LeavingHosts
 from skep.controller.clusters.topology import Place, Topology
 from skep.controller.groups.hosts.backend import HostGroups
 from skep.controller.loop.observations import Observations
-from skep.controller.state.sandboxes import sandbox_of
-from skep.controller.state.stack_history import stack_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.stacks.risks import Risk
 from skep.model.state import EVERYTHING, Role
 from skep.planner.data_blocks import deletion_risks, unseen_deletion_risk
-from skep.planner.sandboxes.guards import removal_risks
 from skep.planner.stacks.risks import Acceptance, Judgement, judge_risks
 from skep.specs.parse import SourceFile, parse, require_one
 from skep.store.documents import SpecDocument, spec_of
@@ -94,7 +91,9 @@ async def judge_removals(
             judgements[key] = judge_risks(key.name, risks, acceptance)
         elif cluster := (await observations.record(key)).made_in:
             verdict = await data.unsaved.of_removal(cluster, await _workloads(key, observations))
-            risks = [*verdict.risks, *(removal_risks(stack_of(document.spec)) if sandbox_of(document) else ())]
+            risks = [*verdict.risks]
+            for find in data.of_removals:
+                risks += await find(document, acceptance.accepted)
             judgements[key] = judge_risks(key.name, risks, acceptance, verdict.settlement)
     return judgements
 

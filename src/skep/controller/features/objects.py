@@ -97,6 +97,7 @@ class Objects:
         self.service_changes = ServiceChanges(catalog)
         self.stack_gates = stacks.gates
         self.stack_removals = stacks.removals
+        self.removal_risks = checks.risks.of_removals
         self.trials = stacks.trials
         intake = Intake(core.kinds, checks, core.hosts, core.status.second_names, core.builds)
         writer = SpecWriter(catalog, event_log, observations, predictor, clock, world.rng, core.status.spec_changed)

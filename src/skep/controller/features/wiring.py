@@ -77,6 +77,7 @@ class Features:
             self.charts,
             self.unsaved,
             self.exposure,
+            self.sandboxes,
         )
         return [feature for feature in features if feature]
 
@@ -159,6 +160,7 @@ def _connect_data(features: Features) -> None:
     core.builds.room = features.doctor.room
     # A sandbox takes its volumes with it.
     features.objects.stack_removals.append(features.sandboxes.removal)
+    features.objects.removal_risks.append(features.sandboxes.rescues.removal_risks)
     # Retention that a restored store has put on hold goes on once a user applies the policy again.
     features.objects.commands.on_applied.append(features.backups.restored_keeps.confirm)
 
@@ -213,7 +215,7 @@ def _connect_status(features: Features) -> None:
     core = features.core
     status = core.status
     status.url_of = features.urls.urls.shown
-    status.cache.on_change = features.urls.urls.follow_replicas
+    status.cache.on_change += (features.urls.urls.follow_replicas, features.sandboxes.priorities.note)
     status.monitor.on_node_down = features.urls.urls.probe_soon
     records = core.pins.transfers
     records.listeners.append(lambda cluster, volume: status.monitor.set_old_copies(records.document(cluster, volume)))

@@ -24,7 +24,7 @@ from skep.controller.state.leader_store import STARTING
 from skep.controller.state.records import RecordRepository
 from skep.controller.state.sandboxes import owns_volumes, sandbox_of
 from skep.controller.state.site_pause import SitePause
-from skep.controller.state.stack_history import current_deploy, retried, rollback_target, rotated_objects
+from skep.controller.state.stack_history import current_deploy, retried, rollback_target, rotated_objects, stack_of
 from skep.controller.status.overview.objects import tasks_of
 from skep.controller.status.status import Status
 from skep.controller.volume_backups.undone_jobs import UndoneJobs
@@ -258,7 +258,7 @@ class StackKind(KindHandler):
         return PlanView(str(document.key), "removed", stack=stack)
 
     async def _remains(self, document: SpecDocument) -> list[str]:
-        """Return the notes on the named volumes, the backups and the folder that the stack's deletion leaves."""
+        """Return the notes on the named volumes, backups, sandboxes and folder that the stack's deletion leaves."""
         name = document.key.name
         own: list[WorkloadSpec] = []
         others: list[WorkloadSpec] = []
@@ -266,10 +266,12 @@ class StackKind(KindHandler):
             if not workload.fault and isinstance(spec := spec_of(workload.spec), WorkloadSpec):
                 (own if workload.owner and workload.owner.stack == name else others).append(spec)
         backups = removal.backup_notes(self._undone_jobs.records.of(name), own)
+        stacks = [other for other in await self._catalog.list(Kind.STACK) if sandbox_of(other) and not other.removed]
+        copies = removal.sandbox_notes(name, [stack_of(other.spec) for other in stacks])
         if owns_volumes(document):
-            return [*removal.shared_volume_notes(own, others), *backups]
+            return [*removal.shared_volume_notes(own, others), *backups, *copies]
         folder = () if sandbox_of(document) else removal.folder_notes(self._catalog.site(), name)
-        return [*removal.volume_notes(own, others), *backups, *folder]
+        return [*removal.volume_notes(own, others), *backups, *copies, *folder]
 
     async def _kept_volumes(self, key: Key) -> Sequence[str]:
         """Return a note for each anonymous volume that the stack's deletion keeps."""

@@ -1,29 +1,33 @@
-"""Plans and starts rescues, and keeps their services from starting before their data is there."""
+"""Plans and starts rescues, holds their services until their data is there, and judges their removal."""
 
+from collections.abc import Collection
 from dataclasses import dataclass, replace
 
 from skep.controller.commands.commands import Commands
 from skep.controller.stack_backups.plans import StackTransferPlanner
 from skep.controller.stack_backups.transfers import StackTransfers
 from skep.controller.stacks.sandbox_checks import taken_volume_text, taken_volumes
+from skep.controller.state.sandboxes import sandbox_of
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import stack_of
 from skep.controller.state.stack_jobs import is_job
 from skep.controller.state.stack_workloads import OwnedWorkloads
 from skep.controller.workloads.swarm.stack_services import ClientLogins
 from skep.model import suggest
-from skep.model.errors import Fault, InvalidError, RefusedError, SkepError
+from skep.model.errors import Fault, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.remarks import Remark, as_notes
 from skep.model.restic.backup_sets import BackupSet
+from skep.model.restic.restic import JobFailure
 from skep.model.sandboxes import SandboxKind
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferPlanView, StackTransferRequest
+from skep.model.stacks.risks import Risk
 from skep.model.views.views import ApplyOptions, Caller
 from skep.model.volume_backups.transfers import TransferState
 from skep.planner.render.service_spec import image_of
 from skep.planner.render.stack_service import origin_of
-from skep.planner.sandboxes.guards import taken_text
+from skep.planner.sandboxes.guards import lost_rescue_risk, named_volumes, taken_text
 from skep.planner.sandboxes.rescues import Rescue, chosen_services
 from skep.planner.sandboxes.sharing import sharing_refusals
 from skep.planner.stack_backups.observation import StackObservation
@@ -143,6 +147,33 @@ class Rescues:
             return OPEN
         cause = f"its restore has not succeeded: {restore.error}" if restore else "its restore has not begun"
         return Gated(failure=f"{cause}. To try again, first run `{suggest.remove_rescue(name)}`")
+
+    async def removal_risks(self, document: SpecDocument, accepted: Collection[str]) -> list[Risk]:
+        """The risk of removing a rescue that may have the last copy of its data. An accepted loss needs no look.
+
+        Raises UnavailableError if the repository does not tell.
+        """
+        stack = stack_of(document.spec) if sandbox_of(document) else None
+        if not (stack and stack.sandbox_kind is SandboxKind.RESCUE and named_volumes(stack)) or stack.name in accepted:
+            return []
+        restore = self.transfers.records.of(stack.name).named(_restore_id(document))
+        if restore and restore.state is not TransferState.SUCCEEDED:
+            return []  # its services have never run, so it has at most a part of a backup
+        return [] if restore and await self._has_backup(restore) else [lost_rescue_risk(stack)]
+
+    async def _has_backup(self, restore: StackTransfer) -> bool:
+        """Whether the backup that a rescue has got is still whole."""
+        if restore.repository not in self.planner.jobs.repositories:
+            return False
+        observed = await self.planner.observe(await self.planner.stack(restore.stack, declared=True))
+        found = await self.planner.listing(observed, restore.repository, restore.source_stack)
+        backups = () if isinstance(found, JobFailure) else (*found.sets, *found.dumps)
+        if any(backup.id == restore.set_id and backup.is_whole for backup in backups):
+            return True
+        if isinstance(found, JobFailure) or found.unread:
+            cause = found.message if isinstance(found, JobFailure) else found.unread_text
+            raise UnavailableError(f"cannot look for the backup of {restore.stack}: {cause}. Try again")
+        return False
 
 
 def _jobs_of(stack: CoveredStack, document: SpecDocument) -> list[str]:

@@ -6,7 +6,6 @@ from skep.controller.stacks.network_changes import left_network_warnings
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.rollbacks import rollback_remarks
 from skep.controller.stacks.routing import release_notes, routing_notes
-from skep.controller.stacks.sandbox_checks import sandbox_remarks
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.state.stack_history import since_deletion
 from skep.controller.workloads.backend import CONTAINER_CLUSTERS
@@ -26,7 +25,6 @@ def survey_remarks(survey: StackSurvey, services: Sequence[ServicePlanView]) -> 
     return [
         *as_notes(() if survey.rollback else path_notes(survey.spec.contents, survey.earlier_contents())),
         *routing_notes(survey),
-        *sandbox_remarks(survey),
         *release_notes(survey, services),
         *left_network_warnings(survey),
         *rollback_remarks(survey),

@@ -38,7 +38,7 @@ from skep.controller.stacks.reruns import (
 )
 from skep.controller.stacks.risks import StackRisks
 from skep.controller.stacks.rollbacks import displaced, joining, recorded_build_remarks, restored
-from skep.controller.stacks.sandbox_checks import preview_faults
+from skep.controller.stacks.sandbox_checks import preview_faults, with_low_rank
 from skep.controller.stacks.survey import StackSurvey, Surveyor
 from skep.controller.stacks.usual_backups import UsualBackups
 from skep.controller.state.revisions import fields, is_automatic, must_not_run
@@ -183,6 +183,7 @@ class StackRequests:
         if before and jobs:
             spec = with_jobs_left(spec, before, jobs)
         survey = await self._with_dropped(await self.surveyor.survey(spec, cluster, request), options)
+        survey = await with_low_rank(survey)
         survey = await self.usual.completed(survey, is_rebuild=options.road is Road.RECOVERY)
         return leaving(survey, sorted(jobs))
 

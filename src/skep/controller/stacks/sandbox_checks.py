@@ -1,19 +1,22 @@
-"""Checks a sandbox against its Swarm, for admission and for the plan."""
+"""Checks a sandbox against its Swarm at admission, and completes it."""
 
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
 
 from skep.controller.stacks.routing import other_specs
 from skep.controller.stacks.survey import StackSurvey
 from skep.controller.state.stack_history import stack_of
+from skep.controller.state.stack_workloads import workloads_of
 from skep.controller.volume_pins import Pins
 from skep.model.docker.engine import Node
 from skep.model.errors import Fault, UnavailableError
-from skep.model.remarks import Remark
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK, SandboxKind
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.sandboxes import addresses
 from skep.planner.sandboxes.guards import named_volumes, replacement_faults
+from skep.planner.sandboxes.yielding import has_score, takes_score, yielding
 from skep.planner.volume_backups.records import mounted
 
 
@@ -34,11 +37,16 @@ def sandbox_faults(survey: StackSurvey) -> Iterator[Fault]:
         yield from addresses.network_faults(routed, survey.inventory.objects.get(("network", SANDBOXES_NETWORK)))
 
 
-def sandbox_remarks(survey: StackSurvey) -> Iterator[Remark]:
-    """The plan's warnings about a sandbox that names its original's domains."""
-    if sandbox := survey.spec.contents.sandbox:
-        for original in (stack for stack in survey.other_stacks if stack.name == sandbox.of):
-            yield from addresses.address_warnings(survey.spec, original)
+async def with_low_rank(survey: StackSurvey) -> StackSurvey:
+    """The survey of a sandbox as it is to be stored. If the Swarm does not respond, its last deploy decides."""
+    if not survey.spec.contents.sandbox:
+        return survey
+    with_score = has_score(survey.earlier_contents())
+    if survey.manager:
+        with suppress(UnavailableError):
+            with_score = takes_score(await survey.manager.nodes())
+    spec = yielding(survey.spec, with_score=with_score)
+    return replace(survey, spec=spec, workloads=workloads_of(spec, survey.cluster.name))
 
 
 async def preview_faults(survey: StackSurvey, pins: Pins) -> list[Fault]:

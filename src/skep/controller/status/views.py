@@ -285,7 +285,7 @@ class ViewCache:
     """Caches status views, which are polled often and change rarely.
 
     `make` returns a document's view and the monotonic time of its observation, if any. `wake` is called with a stack
-    when the view of one of its workloads changes. `on_change` is called with each key whose view is invalidated.
+    when the view of one of its workloads changes. `on_change` listens for the keys whose views are invalidated.
     """
 
     def __init__(
@@ -295,14 +295,15 @@ class ViewCache:
     ) -> None:
         self._make = make
         self._wake = wake
-        self.on_change: Callable[[Key], None] = lambda key: None
+        self.on_change: list[Callable[[Key], None]] = []
         self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
         self._by_document: dict[int, _Entry] = {}  # by `id(document)`: the catalog keeps one object for each version
 
     def changed(self, key: Key) -> None:
         """Invalidate the key's view."""
-        self.on_change(key)
+        for listener in self.on_change:
+            listener(key)
         self.changes.add(key)
         if entry := self._entries.get(key):
             entry.made = False

@@ -22,7 +22,7 @@ from skep.model.volume_backups.transfers import (
     VolumesPlan,
     VolumesRequest,
 )
-from skep.planner.sandboxes.fills import swapped_names_refusal, way_out_losses
+from skep.planner.sandboxes.fills import other_name_refusals, swapped_names_refusal, way_out_losses
 from skep.planner.volume_backups import old_copies, plan_views, plans, routes, safeguards, stop_estimates
 from skep.planner.volume_backups.expected_stops import stop_warnings
 from skep.planner.volume_backups.observation import TransferObservation, stopped_services
@@ -80,6 +80,7 @@ class TransferPlanner:
         else:
             stored, free, more_notes = await self._plan_restore(request, stored, observed, choose, is_dry_run)
             await self._require_no_test_data(request, stored)
+            await self._require_same_names(request)
             losses = await self._way_out_losses(request)
         view = plan_views.plan_view(stored, observed, [*notes, *more_notes])
         return VolumesPlan(stored, replace(view, losses=(*view.losses, *losses)), stored.items, free)
@@ -121,6 +122,13 @@ class TransferPlanner:
         if source and await has_test_data(catalog, source):
             target = f"volume {stored.items[0].volume}"
             raise RefusedError(swapped_names_refusal(source, target, "Choose another name for --as"))
+
+    async def _require_same_names(self, request: VolumesRequest) -> None:
+        """Raise RefusedError if another stack's data lacks a database or a user that a sandbox needs."""
+        sources = {item.volume: item.source for item in request.items if item.source}
+        specs = await self._cluster_volumes.pins.declared(request.cluster) if sources else ()
+        if refusals := [*other_name_refusals(sources, specs)]:
+            raise RefusedError("\n".join(refusals))
 
     async def _way_out_losses(self, request: VolumesRequest) -> list[str]:
         """The danger of restored data in a sandbox that can reach the outside. Its own backups may have such data."""

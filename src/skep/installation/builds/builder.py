@@ -17,6 +17,7 @@ from skep.installation.builds.leaks import leak_refusals, leak_warnings
 from skep.installation.builds.origins import Origin, Origins, Source
 from skep.installation.builds.records import FolderRecords
 from skep.installation.builds.secret_steps import secrets_digest
+from skep.installation.builds.source_addresses import address_refusals
 from skep.installation.builds.source_warnings import missing_input_warnings, origin_warnings
 from skep.installation.folder import Folder, display_path
 from skep.installation.hosts.host import Host, on_each_host
@@ -222,6 +223,7 @@ class FolderBuilder:
         """The refusals of new builds. The repetition of a lost one must not wait for an edit."""
         for due in (due for due in self._due if not (due.kept or self._restores)):
             yield from (f"{due.build.name}: {text}" for text in leak_refusals(self._folder.path, due.build))
+            yield from (f"{due.build.name}: {text}" for text in address_refusals(self._folder.path, due.build))
             yield from (f"{due.build.name}: {fault}" for fault in due.build.hidden_by)
 
     def _source_warnings(self, due: _Due) -> Iterator[str]:
@@ -369,7 +371,8 @@ class FolderBuilder:
         return due if due.kept else replace(due, origin=origins.of(due.build))
 
     async def _run_bakes(self, host: Host, images: Mapping[str, str]) -> None:
-        async with self._guard.building(host), host.engine_socket() as engine:
+        yields = all(due.build.sandbox for due in self._due)
+        async with self._guard.building(host, yields=yields), host.engine_socket() as engine:
             for stack, group in groupby((due.build for due in self._due), lambda build: build.stack):
                 with self._console.build_log(host.address, f"building stack {stack}") as log:
                     await self._bake(stack, log).run(engine, {build.service: images[build.name] for build in group})

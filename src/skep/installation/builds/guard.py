@@ -38,11 +38,14 @@ class BuildGuard:
             self._readings[host.address] = await host.builder_disk(self._images)
 
     @asynccontextmanager
-    async def building(self, host: Host) -> AsyncIterator[None]:
-        """Make room, or raise NoRoomError. Then watch the host, and cancel the block before it fills the disk."""
+    async def building(self, host: Host, *, yields: bool = False) -> AsyncIterator[None]:
+        """Make room, or raise NoRoomError. Then watch the host, and cancel the block before it fills the disk.
+
+        A build that `yields` leaves busy CPUs to the services.
+        """
         found = self._readings.pop(host.address, None) or await host.builder_disk(self._images)
         await self._require_room(host, found)
-        watch = _Watch(host, self._console)
+        watch = _Watch(host, self._console, yields=yields)
         try:
             async with watch.running():
                 yield
@@ -86,8 +89,9 @@ class BuildGuard:
 class _Watch:
     """The samples of a host during one block. `full_disk` is the reading that has ended the block, if any."""
 
-    def __init__(self, host: Host, console: Console) -> None:
+    def __init__(self, host: Host, console: Console, *, yields: bool) -> None:
         self._host = host
+        self._yields = yields
         self._console = console
         self._kills = 0
         self._sampled = asyncio.Event()
@@ -116,7 +120,7 @@ class _Watch:
 
     async def _follow(self) -> None:
         try:
-            await self._host.watch_builds(self._note)
+            await self._host.watch_builds(self._note, yields=self._yields)
         except SkepError as error:
             risk = "the build may take the memory or the disk of its services"
             self._console.note(self._host.address, f"Warning: {risk}, because skep cannot watch it: {error}")

@@ -7,14 +7,12 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.installation.build_contexts import CopiedFiles
+from skep.installation.build_contexts import OF_OTHERS, CopiedFiles
 from skep.installation.builds.origins import Source
 from skep.installation.checkout import git_output, is_tracked
 from skep.model.folder import MACHINES_FILE, SECRETS
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.folders import local_path
-
-_OF_OTHERS = (".git", "node_modules", "site-packages", "vendor")
 
 _PRIVATE_NAME = re.compile(
     r"\.env[._-].+|.+\.env|\.envrc|\.npmrc|\.netrc|\.pgpass|\.pypirc|id_(?:rsa|ecdsa|ed25519)|.+\.key|.*key\.pem"
@@ -45,7 +43,7 @@ def private_files(folder: Path, build: ServiceBuild) -> Iterator[PrivateFile]:
     context = local_path(folder, build.context)
     for name, root in Source(folder, build).contexts.items():
         copied = CopiedFiles(context, build, (name, root))
-        for path in sorted(copied.below(".", _OF_OTHERS)):
+        for path in sorted(copied.below(".", OF_OTHERS)):
             if _is_private(root, path):
                 is_ignored = bool(git_output(root, "check-ignore", "--", path))
                 place = os.path.relpath(root / path, context)

@@ -2,6 +2,8 @@
 
 A build's steps inherit dockerd's `oom_score_adj` of -500, so the kernel would rather kill a database. Bake has no
 option against that. The score of dockerd itself, and those of containers, never change.
+
+For a sandbox, the steps also get a low weight for busy CPUs. So do those of any other build at the same time.
 """
 
 import asyncio
@@ -12,6 +14,7 @@ from contextlib import closing, suppress
 
 from skep.model.disks.disks import STAT_FORMAT, BuilderDisk, BuilderSample
 from skep.model.errors import UnavailableError, shortened
+from skep.model.sandboxes import SANDBOX_SHARES
 from skep.specs.endpoints import SshTarget
 from skep.system.ssh.connections import Session, Ssh, as_root
 from skep.system.ssh.image_disk import FIND_FOLDER, MEASURE, read_disk
@@ -26,13 +29,37 @@ _MARK = "skep-sample "
 
 # Every Debian and Ubuntu has Perl, and a worker may lack Python.
 _WATCH = r"""
-my ($folder, $format, $mark) = @ARGV;
+my ($folder, $format, $mark, $shares) = @ARGV;
 $| = 1;
 sub content { open(my $file, "<", shift) or return ""; local $/; return scalar <$file> }
 sub kills { return content("/proc/vmstat") =~ /^oom_kill (\d+)/m ? $1 : 0 }
 
 my $dockerd = int content("/var/run/docker.pid");
 content("/proc/$dockerd/comm") eq "dockerd\n" or die "/var/run/docker.pid does not name dockerd\n";
+
+sub cpu_group {
+    my $groups = content("/proc/$_[0]/cgroup");
+    return "/sys/fs/cgroup/cpu$1" if $groups =~ /^\d+:(?:\w+,)*cpu(?:,\w+)*:(.*)/m;
+    return $groups =~ /^0::(.*)/m ? "/sys/fs/cgroup$1" : "";
+}
+
+sub weigh {
+    my ($group, $own) = @_;
+    my ($name, $value) = -e "$group/cpu.weight" ? ("cpu.weight", int($own * 100 / 1024)) : ("cpu.shares", $own);
+    open(my $weight, "+<", "$group/$name") or return;
+    print $weight $value;
+}
+
+# Without systemd's driver, all steps lie in one group "buildkit", which outlasts them.
+my %lowered;
+END { weigh($_, 1024) for grep { m{/buildkit$} } keys %lowered }
+$SIG{$_} = sub { exit } for qw(HUP PIPE TERM);
+
+sub lower {
+    my ($group) = cpu_group(shift) =~ m{^(.*/buildkit)/[^/]+$|^(.*:docker:[^/]+)$} ? ($1 // $2) : return;
+    $lowered{$group} = 1;
+    weigh($group, $shares);
+}
 
 sub mark_steps {
     my %children;
@@ -42,6 +69,7 @@ sub mark_steps {
     my @steps = grep { content("/proc/$_/cmdline") =~ m{/buildkit/executor/} } @{$children{$dockerd}};
     while (my $step = shift @steps) {
         push @steps, @{delete $children{$step} || []};
+        lower($step) if $shares;
         open(my $score, ">", "/proc/$step/oom_score_adj") or next;
         print $score 1000;
     }
@@ -61,9 +89,9 @@ _SCRIPT = f"""
 unset DOCKER_CONTEXT
 export DOCKER_HOST=unix:///var/run/docker.sock LC_ALL=C
 {FIND_FOLDER}
-exec perl -e {shlex.quote(_WATCH)} -- "$folder" '{STAT_FORMAT}' '{_MARK}'
+exec perl -e {shlex.quote(_WATCH)} -- "$folder" '{STAT_FORMAT}' '{_MARK}' "$shares"
 """
-"""Prints five samples a second, until its input closes."""
+"""Prints five samples a second, until its input closes. The steps get the CPU weight `$shares`, unless that is 0."""
 
 
 def read_builder(output: str) -> BuilderDisk:
@@ -73,13 +101,16 @@ def read_builder(output: str) -> BuilderDisk:
     return BuilderDisk(read_disk(disk), node.removeprefix("node").strip(), largest_bytes)
 
 
-async def watch_builds(ssh: Ssh, target: SshTarget, on_sample: Callable[[BuilderSample], None]) -> None:
+async def watch_builds(
+    ssh: Ssh, target: SshTarget, on_sample: Callable[[BuilderSample], None], *, yields: bool
+) -> None:
     """Implements `Host.watch_builds`, with one more session of the login."""
+    shares = SANDBOX_SHARES if yields else 0
 
     async def follow(channel: socket.socket, session: Session) -> None:
         reader, writer = await asyncio.open_connection(sock=channel)
         with closing(writer), suppress(OSError, asyncio.IncompleteReadError):
-            writer.write(f"eval {shlex.quote(_SCRIPT)}; exit\n".encode())
+            writer.write(f"shares={shares}; eval {shlex.quote(_SCRIPT)}; exit\n".encode())
             while True:
                 line = (await reader.readuntil()).decode(errors="replace")
                 if line.startswith(_MARK):

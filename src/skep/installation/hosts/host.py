@@ -185,8 +185,11 @@ class Host(Protocol):
     async def builder_disk(self, images: Collection[str]) -> BuilderDisk:
         """Measure the disk of the images, and those of these images that the host has."""
 
-    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
-        """Until cancelled, report samples, and have the kernel kill the steps of builds first if memory runs out."""
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None], *, yields: bool) -> None:
+        """Until cancelled, report samples, and have the kernel kill the steps of builds first if memory runs out.
+
+        With `yields`, the steps also leave busy CPUs to the containers.
+        """
 
     async def rename_image(self, image: str, name: str) -> None:
         """Give an image another name in place of this one."""

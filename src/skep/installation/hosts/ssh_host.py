@@ -401,8 +401,8 @@ class SshHost:
         output = await self._run("measure its disk", build_watch.MEASURE_BUILDER, images=" ".join(images))
         return build_watch.read_builder(output)
 
-    async def watch_builds(self, on_sample: Callable[[BuilderSample], None]) -> None:
-        await build_watch.watch_builds(self._ssh, self._target, on_sample)
+    async def watch_builds(self, on_sample: Callable[[BuilderSample], None], *, yields: bool) -> None:
+        await build_watch.watch_builds(self._ssh, self._target, on_sample, yields=yields)
 
     async def rename_image(self, image: str, name: str) -> None:
         await self._run("rename an image", scripts.RENAME_IMAGE, image=image, name=name)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from skep.installation.build_contexts import BUILT_IN
 from skep.installation.builds.leaks import private_files
 from skep.installation.projects.containers import find_containers, target_of
 from skep.installation.projects.images import context_of, places_in_image
@@ -19,9 +20,6 @@ from skep.installation.projects.sketch import Sketch
 from skep.model.folder import ENV_FILE
 from skep.model.user_text import decode
 from skep.specs.compose.reader import Stack
-
-_BUILT_IN = ("VITE_", "NEXT_PUBLIC_", "REACT_APP_", "VUE_APP_", "GATSBY_")
-"""A bundler writes such variables into the pages, so its build would silently miss the file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +55,7 @@ def ignore_questions(sketch: Sketch, stack: Stack, answers: Answers) -> Iterator
             "Skip if the build needs it."
         )
         dotenv = decode(sketch.project.texts.get(sketch.project.dotenv, b""), "replace")
-        is_built_in = any(name.startswith(_BUILT_IN) for name in variables_in(dotenv))
+        is_built_in = any(name.startswith(BUILT_IN) for name in variables_in(dotenv))
         yield Question(Flag.DOCKERIGNORE, text, (ADD, SKIP), likely="" if is_built_in else ADD)
 
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from skep.installation.checkout import git_output
+from skep.installation.checkout import git_output, git_paths
 from skep.installation.projects.project import Project, is_compose_file
 from skep.model.errors import InvalidError
 from skep.model.folder import ENV_FILE
@@ -54,6 +54,16 @@ def published_in_settings(path: str) -> set[str]:
     samples = (other for other in _entries(Path(path).parent) if stem in other.name and is_sample_name(other.name))
     texts = (committed_text(path), *map(_text_of, samples))
     return {password for text in texts for password in passwords_in_settings(text)}
+
+
+def sample_variables(root: Path) -> set[tuple[str, str]]:
+    """The names and values in the committed samples of a project, such as `.env.example`.
+
+    A committed `.env` is no sample: it may have production's values.
+    """
+    paths = (root / path for path in git_paths(root, "ls-files"))
+    samples = (path for path in paths if is_env_name(path.name) and is_sample_name(path.name))
+    return {pair for path in samples for pair in variables_in(committed_text(str(path))).items()}
 
 
 def is_env_name(name: str) -> bool:

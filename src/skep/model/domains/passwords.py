@@ -1,7 +1,8 @@
 """The login that `x-skep.password` puts before a service's domains. Its names are part of the rendered format.
 
 A visitor passes with basic auth, or with the cookie that `LOGIN_PATH` sets. The cookie leaves the header
-`Authorization` to the application. Only the password's *digest* leaves the user's computer.
+`Authorization` to the application. Only the password's *digest* leaves the user's computer. In a sandbox with several
+names, a request also passes with a *key* at the start of its path.
 """
 
 import base64
@@ -30,6 +31,11 @@ def password_digest(password: str) -> str:
     """The password in htpasswd's form. A random salt would change each plan, and bcrypt would slow each request."""
     digest = hashlib.sha1(password.encode(errors="surrogateescape"))
     return f"{{SHA}}{base64.b64encode(digest.digest()).decode()}"
+
+
+def key_paths(options: ServiceOptions) -> dict[str, str]:
+    """The start of a path that takes the place of a login, for each host name of a service."""
+    return {host: f"/.key/{token}" for host, token in login_tokens(options).items()}
 
 
 def login_tokens(options: ServiceOptions) -> dict[str, str]:

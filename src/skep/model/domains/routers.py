@@ -4,9 +4,10 @@ They are part of the rendered format, and must not change.
 """
 
 import base64
+import re
 
 from skep.model.domains.domains import PROXY_NETWORK, ROUTER_HEADER, router_mark, router_name, split_domain
-from skep.model.domains.passwords import LOGIN_COOKIE, LOGIN_DAYS, LOGIN_PATH, LOGIN_USER, login_tokens
+from skep.model.domains.passwords import LOGIN_COOKIE, LOGIN_DAYS, LOGIN_PATH, LOGIN_USER, key_paths, login_tokens
 from skep.model.domains.proxy_settings import TLS_TRANSPORT
 from skep.model.json import JsonObject, list_at, value_at
 from skep.model.stack import ServiceOptions
@@ -25,6 +26,18 @@ RANKS_ABOVE = 3
 
 _COOKIE = "-cookie"
 _LOGIN = "-login"
+_OF_CALLERS = ("-preflight", "-by-key", "-by-key-login")
+
+_OWN_LOGIN = f"HeaderRegexp(`Authorization`, `^Basic {base64.b64encode(f'{LOGIN_USER}:'.encode()).decode()}`)"
+
+_PREFLIGHT = {
+    "accessControlAllowCredentials": "true",
+    "accessControlAllowMethods": "GET,HEAD,POST,PUT,PATCH,DELETE",
+    "accessControlAllowHeaders": "Authorization,Cache-Control,Content-Type,X-CSRF-Token,X-CSRFToken,X-Requested-With,"
+    "X-XSRF-TOKEN",
+    "accessControlMaxAge": "600",
+}
+"""The response to a preflight without a key. With cookies, a browser accepts no `*` in these lists."""
 
 
 def routers_of(service: str, options: ServiceOptions) -> dict[str, str]:
@@ -60,6 +73,7 @@ def router_labels(service: str, options: ServiceOptions) -> dict[str, str]:
         labels[f"traefik.http.routers.{router}.middlewares"] = middlewares
     for domain in options.domains if options.password else ():
         labels |= _password_labels(name, routers[domain], domain, options)
+        labels |= _caller_labels(name, routers[domain], domain, options) if options.callers else {}
     return labels | _balancer_labels(name, options) | _redirect_labels(name, routers, options)
 
 
@@ -78,8 +92,8 @@ def login_routers(router: str) -> tuple[str, str]:
 
 
 def is_login_router(service: str, router: str) -> bool:
-    """Whether the router is one of the `login_routers` of the service with this full name."""
-    return router.startswith(router_name(service)) and router.endswith((_COOKIE, _LOGIN))
+    """Whether the router only serves the password of the service with this full name."""
+    return router.startswith(router_name(service)) and router.endswith((_COOKIE, _LOGIN, *_OF_CALLERS))
 
 
 def _password_labels(name: str, router: str, domain: str, options: ServiceOptions) -> dict[str, str]:
@@ -91,10 +105,7 @@ def _password_labels(name: str, router: str, domain: str, options: ServiceOption
     host, path = split_domain(domain)
     rule = _rule(domain)
     cookie = f"{LOGIN_COOKIE}={login_tokens(options)[host]}"
-    own_login = base64.b64encode(f"{LOGIN_USER}:".encode()).decode()
-    with_cookie = (
-        f"HeaderRegexp(`Cookie`, `(^|; ){cookie}(;|$)`) && !HeaderRegexp(`Authorization`, `^Basic {own_login}`)"
-    )
+    with_cookie = f"HeaderRegexp(`Cookie`, `(^|; ){cookie}(;|$)`) && !{_OWN_LOGIN}"
     attributes = f"Path=/; Max-Age={LOGIN_DAYS * 86_400}; Secure; HttpOnly; SameSite=Lax"
     by_cookie, login = login_routers(router)
     own = (f"{name}-mark", *options.middlewares)
@@ -111,10 +122,40 @@ def _password_labels(name: str, router: str, domain: str, options: ServiceOption
         (login, f"Host(`{host}`) && Path(`{path}{LOGIN_PATH}`)", (*own, f"{name}-password", login, f"{login}-end")),
     )
     for rank, (further, its_rule, middlewares) in enumerate(routers, 1):
-        prefix = f"traefik.http.routers.{further}"
-        labels |= {f"{prefix}.rule": its_rule, f"{prefix}.priority": str(len(rule) + rank), f"{prefix}.service": name}
-        labels[f"{prefix}.middlewares"] = ",".join(middlewares)
+        labels |= _router(further, its_rule, len(rule) + rank, name, middlewares)
     return labels
+
+
+def _caller_labels(name: str, router: str, domain: str, options: ServiceOptions) -> dict[str, str]:
+    """The routers for the scripts of a sandbox's other names: for their preflights, and for requests with the key.
+
+    A preflight has no login, and an application may answer any method with data. So Traefik answers it, unless it has
+    the key. A browser may send the password beside the key, and the last router removes that header.
+    """
+    host, path = split_domain(domain)
+    rule = _rule(domain)
+    key = key_paths(options)[host]
+    preflight, by_key, by_both = (router + ending for ending in _OF_CALLERS)
+    origins = ",".join(f"https://{caller}" for caller in options.callers)
+    headers = {**_PREFLIGHT, "accessControlAllowOriginList": origins}
+    labels = {f"traefik.http.middlewares.{preflight}.headers.{setting}": value for setting, value in headers.items()}
+    labels[f"traefik.http.middlewares.{by_key}.stripPrefix.prefixes"] = key
+    is_preflight = f"{rule} && Method(`OPTIONS`) && HeaderRegexp(`Access-Control-Request-Method`, `.`)"
+    has_key = f"Host(`{host}`) && PathRegexp(`^{re.escape(key + path)}(/|$)`)"
+    keyed = (f"{name}-mark", by_key, *options.middlewares)
+    routers = (
+        (preflight, is_preflight, (f"{name}-mark", preflight, *options.middlewares, f"{name}-password")),
+        (by_key, has_key, (*keyed, f"{name}-retry")),
+        (by_both, f"{has_key} && {_OWN_LOGIN}", (*keyed, f"{name}-password", f"{name}-retry")),
+    )
+    for rank, (further, its_rule, middlewares) in enumerate(routers, RANKS_ABOVE):  # a sandbox holds no requests
+        labels |= _router(further, its_rule, len(rule) + rank, name, middlewares)
+    return labels
+
+
+def _router(router: str, rule: str, priority: int, service: str, middlewares: tuple[str, ...]) -> dict[str, str]:
+    settings = {"rule": rule, "priority": str(priority), "service": service, "middlewares": ",".join(middlewares)}
+    return {f"traefik.http.routers.{router}.{setting}": value for setting, value in settings.items()}
 
 
 def _balancer_labels(name: str, options: ServiceOptions) -> dict[str, str]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from skep.model.backup_policy import StackPolicy
 from skep.model.docker.engine import is_job
 from skep.model.docker.tool_labels import inert_labels
+from skep.model.domains.domains import split_domain
 from skep.model.domains.routers import ENABLE_LABEL, NETWORK_LABELS, router_labels
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at, without
 from skep.model.sandboxes import OUTSIDE_LABEL, SANDBOX_LABEL, SANDBOXES_NETWORK, Sandbox, SandboxKind
@@ -61,6 +62,8 @@ class _Closing:
         return ({"Name": self._outer_network, **common}, inner) if self.outside else (inner,)
 
     def service(self, service: StackService) -> StackService:
+        mode = self._mode(service)
+        service = replace(service, options=replace(_quiet(service.options), callers=self._callers(service.options)))
         body = service.body
         task = object_at(body, "TaskTemplate")
         container = {**object_at(task, "ContainerSpec")}
@@ -70,7 +73,7 @@ class _Closing:
         closed_body: JsonObject = {
             **body,
             "Labels": {**self._labels(body), IMAGE_LABEL: container["Image"], **self._own_labels(service)},
-            "Mode": self._mode(service),
+            "Mode": mode,
             "EndpointSpec": without(object_at(body, "EndpointSpec"), "Ports"),  # a published port brings a gateway
             "TaskTemplate": {
                 **task,
@@ -79,7 +82,15 @@ class _Closing:
                 "Resources": without(object_at(task, "Resources"), "Reservations"),
             },
         }
-        return replace(service, body=closed_body, options=_quiet(service.options))
+        return replace(service, body=closed_body)
+
+    def _callers(self, options: ServiceOptions) -> tuple[str, ...]:
+        """The sandbox's other host names behind the password of a service."""
+        peers = (one.options for one in self.contents.services if one.options.password == options.password)
+        names = {
+            split_domain(domain)[0] for peer in peers for domain in peer.domains if options.password and options.domains
+        }
+        return tuple(sorted(names.difference(split_domain(domain)[0] for domain in options.domains)))
 
     def _labels(self, labelled: JsonObject) -> JsonObject:
         """The labels of a service or container. With those of a proxy, the copy would get the original's visitors."""

@@ -72,7 +72,7 @@ class RiskKind(Enum):
     FILLED_MOUNT_DROPPED = auto()
     """A service loses the volume into which its files have just moved."""
     RESCUE_DELETED = auto()
-    """A rescue is removed, with its volumes."""
+    """A rescue is removed with its volumes, and its backup is gone."""
     MACHINE_DESTROYED = auto()
     """A group is deleted whose machines have pinned volumes."""
     DATA_LEFT_ON_HOST = auto()

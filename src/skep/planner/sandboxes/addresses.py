@@ -1,18 +1,13 @@
 """Keeps the domains of a sandbox apart from those of the site."""
 
-import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
-from skep.model.docker.container_variables import variables_of
 from skep.model.domains.domains import split_domain
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, object_at
-from skep.model.remarks import Remark
 from skep.model.sandboxes import SANDBOX_LABEL, SANDBOXES_NETWORK
-from skep.model.spec import StackSpec
 from skep.model.stack import StackContents, StackService
 from skep.model.stacks.stack_objects import ClusterObject
-from skep.planner.explain.object_problems import listing
 from skep.planner.stacks.domains import domain_path
 from skep.planner.stacks.routes import reachable
 
@@ -42,23 +37,3 @@ def shared_name_faults(routed: Sequence[StackService], others: Iterable[JsonObje
 def host_names(contents: StackContents) -> set[str]:
     """The names of a stack's domains and redirects, without their paths."""
     return {split_domain(name)[0] for service in contents.services for name in service.options.routed_names}
-
-
-def name_pattern(names: Collection[str]) -> re.Pattern[str]:
-    """Matches one of these host names in a text, but no longer name that contains it. `names` must not be empty."""
-    alternatives = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
-    return re.compile(rf"(?<![\w.@-])(?:{alternatives})(?![\w-]|\.\w)", re.IGNORECASE)
-
-
-def address_warnings(sandbox: StackSpec, original: StackSpec) -> Iterator[Remark]:
-    """Warn of the variables with which the sandbox would send its visitors to its original."""
-    if not (names := host_names(original.contents)) or not host_names(sandbox.contents):
-        return
-    pattern = name_pattern(names)
-    containers = (object_at(service.body, "TaskTemplate", "ContainerSpec") for service in sandbox.contents.services)
-    variables = (pair for container in containers for pair in variables_of(container).items())
-    if found := sorted({name for name, value in variables if pattern.search(value)}):
-        yield Remark.warning(
-            f"give the sandbox its own {listing(found)}, under `environment` in its file. Otherwise its links and "
-            f"redirects may lead to {original.name}, whose domain stands there"
-        )

@@ -54,11 +54,10 @@ def named_volumes(stack: StackSpec) -> list[str]:
     return sorted({str(mount["Source"]) for mount in mounts if mount.get("Type") == "volume" and mount.get("Source")})
 
 
-def removal_risks(stack: StackSpec) -> Iterator[Risk]:
-    """The loss of a rescue's data. Retention may have removed its backup since, and a user may have loaded more."""
-    if stack.sandbox_kind is SandboxKind.RESCUE and (volumes := named_volumes(stack)):
-        text = f"the data of the rescue is deleted with it, in {listing(volumes)}"
-        yield Risk(RiskKind.RESCUE_DELETED, text, names=(stack.name,))
+def lost_rescue_risk(stack: StackSpec) -> Risk:
+    """The loss of a rescue's data, whose backup retention has removed since."""
+    text = f"the data of the rescue is deleted with it, in {listing(named_volumes(stack))}, and its backup is gone"
+    return Risk(RiskKind.RESCUE_DELETED, text, names=(stack.name,))
 
 
 def has_way_out(service: JsonObject) -> bool:
@@ -76,7 +75,10 @@ def opening_risks(stack: StackSpec, deployed: Sequence[WorkloadSpec], pinned: Co
     if not (sandbox and (is_mounted or any(volume in pinned for volume in named_volumes(stack)))):
         return
     open_now = _open_services(spec.stack.body for spec in deployed if spec.stack)
-    opened = _open_services(service.body for service in stack.contents.services) - open_now
+    wanted = _open_services(service.body for service in stack.contents.services)
+    jobs = {f"{stack.name}_{job}" for job in stack.contents.awaited}
+    releases = {f"{name}-release" for name in wanted} & jobs  # the consent for a service covers its job
+    opened = wanted - open_now - releases
     if names := sorted(opened):
         text = (
             f"{listing(names)} would reach the outside. If the sandbox has data of {sandbox.of}, mail settings and "

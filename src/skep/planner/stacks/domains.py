@@ -89,7 +89,7 @@ def without_lost_domains(service: StackService) -> StackService:
     if _is_routed(service):
         return service
     options = replace(service.options, domains=(), redirects=(), port=0, middlewares=(), password="")
-    return replace(service, options=replace(options, sticky=False, scheme="http"))
+    return replace(service, options=replace(options, sticky=False, scheme="http", callers=()))
 
 
 def _is_routed(service: StackService) -> bool:

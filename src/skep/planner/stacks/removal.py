@@ -1,10 +1,11 @@
-"""Says what remains of a stack that is deleted or freed: its folder, its volumes and its backups."""
+"""Says what remains of a stack that is deleted or freed: its folder, volumes, backups and sandboxes."""
 
 from collections.abc import Iterator, Sequence
 
 from skep.model import suggest
 from skep.model.folder import STACKS
-from skep.model.spec import WorkloadSpec
+from skep.model.sandboxes import SandboxKind
+from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.suggest import SiteKind
 from skep.model.volume_backups.transfers import TransferState
@@ -21,6 +22,18 @@ def folder_notes(site: SiteKind, stack: str) -> Iterator[str]:
         )
     elif site.is_installed:
         yield f"if you still have the folder {folder}, delete it. Otherwise `{suggest.deploy(site)}` revives the stack"
+
+
+def sandbox_notes(stack: str, sandboxes: Sequence[StackSpec]) -> Iterator[str]:
+    """Name those of the `sandboxes` that are copies of the stack, or run its file as previews."""
+    for spec in sandboxes:
+        mark = spec.contents.sandbox
+        if not mark or spec.name == stack or stack not in (mark.of, mark.folder):
+            continue
+        removal = f"`skep stack rm {spec.name}` deletes it with its volumes"
+        if spec.sandbox_kind is SandboxKind.STAGING:
+            removal = f"`skep stack rm {spec.name}` removes it, and names its volumes"
+        yield f"the sandbox {spec.name} runs on, and may have data of {mark.of}. {removal}"
 
 
 def volume_notes(own: Sequence[WorkloadSpec], others: Sequence[WorkloadSpec]) -> Iterator[str]:

@@ -143,15 +143,15 @@ def login_changes(
 
     A database is known by its files, since its service may get another name in the same change.
     """
-    for spec in filter(_is_server, wanted):
+    for spec in filter(is_server, wanted):
         files = database_files(spec)
-        earlier = [old for old in running if _is_server(old) and files & database_files(old)]
+        earlier = [old for old in running if is_server(old) and files & database_files(old)]
         if earlier:
             old = next((old for old in earlier if old.name == spec.name), earlier[0])
             yield from filter(None, (_change(account, old, spec, contents) for account in ACCOUNTS))
 
 
-def _is_server(spec: WorkloadSpec) -> bool:
+def is_server(spec: WorkloadSpec) -> bool:
     """Whether the workload can be a database's server. A job with the same image and volume is a client."""
     has_image = server_in(spec.image) or is_build(spec.image) or (spec.stack and spec.stack.options.database)
     return bool(has_image) and not (spec.schedule or spec.restart.is_one_shot)

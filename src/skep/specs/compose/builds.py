@@ -6,7 +6,7 @@ from its working directory or its shell. It never reads a context, which the ser
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
 from typing import Any
@@ -14,6 +14,7 @@ from typing import Any
 from skep.model.builds.build_record import BuildRecord, image_of
 from skep.model.builds.builds import UNBUILT
 from skep.model.docker.images import normal
+from skep.model.domains.address_map import AddressMap
 from skep.model.errors import Fault
 from skep.model.folder import BUILDS_FILE
 from skep.model.json import JsonObject
@@ -46,6 +47,18 @@ _LEFT_OUT = {
 
 
 @dataclass(frozen=True, slots=True)
+class SandboxBuild:
+    """The facts with which the builder looks for production's `addresses` in the source of a sandbox.
+
+    kept: the entries of `keep_addresses`. variables: the names of those that the service's containers get.
+    """
+
+    addresses: AddressMap
+    kept: Collection[str]
+    variables: Collection[str]
+
+
+@dataclass(frozen=True, slots=True)
 class ServiceBuild:
     """A service that is built from source.
 
@@ -54,6 +67,7 @@ class ServiceBuild:
     record: None if it has never been built.
     unset_arguments: the `args` that have no value and no variable. The keys lack them.
     hidden_by: a fault for each volume that would hide its files. Only a reader that has the source finds those.
+    sandbox: set if the stack is one.
     """
 
     stack: str
@@ -64,6 +78,7 @@ class ServiceBuild:
     secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
     unset_arguments: tuple[str, ...] = ()
     hidden_by: tuple[Fault, ...] = ()
+    sandbox: SandboxBuild | None = None
 
     @property
     def name(self) -> str:

@@ -38,8 +38,11 @@ from skep.specs.compose.release_jobs import add_release_jobs
 from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.sample_values import warn_of_sample_values, with_samples
+from skep.specs.compose.sandbox_addresses import readdressed
+from skep.specs.compose.sandboxes import SandboxRules
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import EXTENSION, Section
+from skep.specs.compose.site_domains import site_domains
 from skep.specs.compose.swarm_defaults import add_swarm_defaults
 from skep.specs.short_forms import name_fault
 
@@ -207,9 +210,7 @@ def _stack(project: Section, name: str | None, host: Host, loader: Loader, sourc
     report.check()
     sample_warnings: tuple[Fault, ...] = ()
     if sandbox:
-        sandbox.warn_of_needless_names(project)
-        mark = Sandbox(sandbox.declaration.of, sandbox.values.folder)
-        contents = closed(contents, namespace.stack, mark, sandboxes.with_way_out(project))
+        contents, built = _as_sandbox(contents, built, sandbox, namespace, host)
     elif report.has_compose_key:
         production.warn_about_unsaved_data(contents, project, report)
     if report.is_installed and not sandbox:
@@ -230,6 +231,20 @@ def _stack(project: Section, name: str | None, host: Host, loader: Loader, sourc
         hidden_paths=hidden_paths,
         sample_warnings=sample_warnings,
     )
+
+
+def _as_sandbox(
+    contents: StackContents, built: Sequence[ServiceBuild], rules: SandboxRules, namespace: Namespace, host: Host
+) -> tuple[StackContents, list[ServiceBuild]]:
+    """The closed contents and the builds of a sandbox, with its own addresses."""
+    assert host.stack_folder
+    declared = rules.declaration
+    rules.warn_of_needless_names(namespace.project)
+    site = site_domains(declared, host.stack_folder, host, namespace.report)
+    contents, readdressed_builds = readdressed(contents, built, site, namespace, declared.place)
+    namespace.report.check()
+    mark = Sandbox(declared.of, rules.values.folder)
+    return closed(contents, namespace.stack, mark, sandboxes.with_way_out(namespace.project)), readdressed_builds
 
 
 def _contents(namespace: Namespace, sources: Files, built: Sequence[ServiceBuild]) -> StackContents:

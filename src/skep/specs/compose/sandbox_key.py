@@ -13,10 +13,12 @@ from skep.specs.compose.yaml_tree import Node, child_of, parse, scalars_in
 from skep.specs.validation import COUNT_MAX
 
 KEY = "sandbox_of"
+KEEP_ADDRESSES = "keep_addresses"
 
 KEYS = {
     KEY: text,
     "inherit": list_of(text),
+    KEEP_ADDRESSES: list_of(text),
     "previews": scalar(lambda written: scalars.integer(written, 0, COUNT_MAX)),
 }
 
@@ -61,14 +63,15 @@ def declaration_in(path: str, folder: StackFolder | None, files: Files, report: 
     of = node.value if isinstance(node.value, str) else ""
     stacks = posixpath.dirname(folder.directory)
     others = set(folder.entries(stacks)) - {posixpath.basename(folder.directory)}
-    if of not in others or not (file := _stack_file(f"{stacks}/{of}", folder)):
+    if of not in others or not (file := stack_file(f"{stacks}/{of}", folder)):
         report.abort(place, f"must name another stack in {STACKS}/, without a variable{report.suggest(of, others)}")
     if is_sandbox_file(files.text(file, place) or ""):
         report.abort(place, f"{of} is a sandbox itself; name its original")
     return Declaration(of, file, tuple(scalars_in(child_of(settings, "inherit"))), place)
 
 
-def _stack_file(directory: str, folder: StackFolder) -> str:
+def stack_file(directory: str, folder: StackFolder) -> str:
+    """The path of the stack file in a directory beside the `folder`, or ""."""
     try:
         entries = folder.entries(directory)
     except OSError:

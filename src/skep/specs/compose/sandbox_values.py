@@ -123,12 +123,14 @@ class SandboxValues:
         secrets = sorted(self._withheld_secrets)
         if not (variables or secrets):
             return
-        commands = [f"`skep env set {self.folder} {name}`" for name in variables]
-        commands += (f"`skep secret set {own_secret(self.folder, name)}`" for name in secrets)
-        line = ", ".join([*self.inherited, *variables, *secrets])
+        names = [*variables, *secrets]
+        name = "NAME" if names[1:] else names[0]
+        commands = [f"`skep env set {self.folder} {name}`"] if variables else []
+        commands += [f"`skep secret set {own_secret(self.folder, name)}`"] if secrets else []
+        listed = ", ".join([*variables, *(f"the secret {secret}" for secret in secrets)])
         message = (
-            f"the sandbox lacks {', '.join([*variables, *secrets])}, because it gets no encrypted value of "
-            f"{posixpath.basename(self.original)} unless it names that. To give it its own, run {', '.join(commands)}. "
-            f"To share values, keep only those that do no harm in this line of its x-skep: `inherit: [{line}]`"
+            f"the sandbox lacks {listed}, because it gets no encrypted value of {posixpath.basename(self.original)} "
+            f"unless it names that. To give it its own, run {' or '.join(commands)}. To share a value that does no "
+            f"harm, add it to this list in its x-skep: `inherit: [{name}]`"
         )
         raise WithheldError(Fault(message, INHERIT_PATH, place.file, place.line), variables, secrets)

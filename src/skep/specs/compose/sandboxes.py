@@ -1,7 +1,7 @@
 """Adapts the merged project of a sandbox: drops what belongs to its original, and refuses what they would share.
 
-`sandbox_key.py` finds the original, and `sandbox_values.py` guards its values. `model/stacks/closing.py` does the rest,
-on the services' bodies.
+`sandbox_key.py` finds the original, `sandbox_values.py` guards its values, and `sandbox_addresses.py` replaces its
+addresses. `model/stacks/closing.py` does the rest, on the services' bodies.
 """
 
 import re
@@ -22,7 +22,7 @@ from skep.specs.compose.sandbox_values import SandboxValues, own_secret
 from skep.specs.compose.shapes import EXTENSION, Section, scalar
 
 ON_FILE = {**sandbox_key.KEYS, "password": domains.KEYS["password"]}
-ON_SERVICE = {"outside": scalar(scalars.boolean)}
+ON_SERVICE = {"outside": scalar(scalars.boolean), "api": scalar(scalars.boolean)}
 
 _ORIGINAL_ADDRESSES = ("url", "expect_status", "redirect")
 _TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")

@@ -1,0 +1,3 @@
+FROM example/django:1
+COPY serve /serve
+CMD ["python3", "/serve"]
