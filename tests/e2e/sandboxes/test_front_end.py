@@ -126,7 +126,8 @@ def test_stagings_front_end_calls_only_stagings_api(laptop: Laptop) -> None:
         with phase("front end: its visitors"):
             visit_staging(laptop, outside)
             ask_as_a_stranger(outside)
-            assert "/.key/" not in laptop.screen + laptop.skep("stack", "describe", "staging")
+            laptop.skep("stack", "describe", "staging")
+            assert set(re.findall(r"/\.key/(\w+)", laptop.screen)) == {"KEY"}
         with phase("front end: staging yields"):
             eventually(lambda: ranks(laptop, "staging"), {(64, "json-file", "10m")})
             assert {shares for shares, _, _ in ranks(laptop, "shop")} == {0}

@@ -22,6 +22,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from skep.installation.builds.logins import lend_logins
 from skep.installation.builds.secret_steps import marked_keys
+from skep.model.domains.passwords import KEY_PATH
 from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
 from skep.system.blocking_http import Request, ResponseError, exchange
@@ -35,6 +36,9 @@ _ASKS_FOR_FILES = (0, 19)
 
 _NEGOTIATED_API_MIN = (1, 44)
 """Some versions of buildx, such as 0.32, use an older API of an Engine only if they are told to."""
+
+_KEY = re.compile(re.escape(KEY_PATH).encode() + rb"\w+")
+_LINE_BYTES_MAX = 2**24
 
 _BAKE = ("docker", "buildx", "bake", "--file", "-")
 _OTHER_ENGINES = (
@@ -101,7 +105,8 @@ class Bake:
             asyncio.to_thread(_engine_variables, engine),  # this loop serves the socket
         )
         options = ["--builder=default", "--provenance=false", "--load", *entitlements]
-        if self._log is not None:
+        has_key = any(KEY_PATH in str(build.keys) for build in self._builds)
+        if self._log is not None or has_key:
             options.append("--progress=plain")
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as scratch:
@@ -113,13 +118,14 @@ class Bake:
                 "--",
                 *targets,
                 stdin=subprocess.PIPE,
-                stdout=self._log or 2,
-                stderr=self._log,
+                stdout=subprocess.PIPE if has_key else self._log or 2,
+                stderr=subprocess.STDOUT if has_key else self._log,
+                limit=_LINE_BYTES_MAX,
                 cwd=scratch,
                 env=environment,
             )
             try:
-                await process.communicate(content)
+                await (_relay(process, content, self._log or 2) if has_key else process.communicate(content))
             finally:
                 if process.returncode is None:
                     process.terminate()
@@ -211,6 +217,19 @@ class Bake:
                 raise RefusedError(_NO_BUILDX.format(cause=f"docker: {error.strerror}")) from error
             except subprocess.TimeoutExpired:
                 raise RefusedError(_NO_BUILDX.format(cause=f"no answer in {CHECK_S:g} s")) from None
+
+
+async def _relay(bake: asyncio.subprocess.Process, content: bytes, log: int) -> None:
+    """Give bake its file, and copy its output without the key of a sandbox's API. A step's title has its arguments."""
+    assert bake.stdin
+    assert bake.stdout
+    bake.stdin.write(content)
+    bake.stdin.close()
+    with open(log, "wb", closefd=False) as output:  # noqa: ASYNC230
+        async for line in bake.stdout:
+            output.write(_KEY.sub(f"{KEY_PATH}KEY".encode(), line))
+            output.flush()
+    await bake.wait()
 
 
 def _engine_variables(engine: Path) -> dict[str, str]:

@@ -18,6 +18,8 @@ LOGIN_PATH = "/.login"
 LOGIN_COOKIE = "__Host-skep-login"
 LOGIN_DAYS = 30
 
+KEY_PATH = "/.key/"
+
 PASSWORD_VARIABLE = "SANDBOX_PASSWORD"
 """The variable in which `skep add` keeps the password of a sandbox."""
 
@@ -35,7 +37,7 @@ def password_digest(password: str) -> str:
 
 def key_paths(options: ServiceOptions) -> dict[str, str]:
     """The start of a path that takes the place of a login, for each host name of a service."""
-    return {host: f"/.key/{token}" for host, token in login_tokens(options).items()}
+    return {host: KEY_PATH + token for host, token in login_tokens(options).items()}
 
 
 def login_tokens(options: ServiceOptions) -> dict[str, str]:
