@@ -29,6 +29,9 @@ ANSWER_S = 10.0
 CONNECT_S = 1.0
 """After this much silence, a visitor turns to the name's next address."""
 
+RELEASED_HELPER_IMAGE = "restic/restic:0.18.1"
+"""The default `backup_image` up to 0.9.0, which the tests of upgrades install first."""
+
 
 @dataclass
 class Internet:
@@ -146,5 +149,7 @@ def internet(network: SshHosts) -> Iterator[Internet]:
         outside = Internet(network, alerts, heartbeats, bucket, authority.root)
         outside.publish(authority.build_traefik())
         outside.publish(postgres.build_like_official(engine, "postgres:17"))
-        outside.publish(restic.build_restic(engine, HELPER_IMAGE))
+        engine.docker("tag", restic.build_restic(engine, HELPER_IMAGE), RELEASED_HELPER_IMAGE)
+        for image in (HELPER_IMAGE, RELEASED_HELPER_IMAGE):
+            outside.publish(image)
         yield outside

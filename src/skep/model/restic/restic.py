@@ -16,7 +16,7 @@ from skep.model.builds.saved_builds import SavedBuild, SavedRelease
 from skep.model.databases.databases import Contents
 from skep.model.restic.backup_sets import BackupSet, SetName, SetReason
 
-HELPER_IMAGE = "restic/restic:0.18.1"
+HELPER_IMAGE = "restic/restic:0.19.1"
 """The default image of the jobs."""
 
 HELPER_LABEL = "skep.restic"
