@@ -171,7 +171,6 @@ STRINGS = {
         "installation/scaffold.py:_MACHINES",
         "installation/scaffold.py:_SETTINGS",
         "model/domains/proxy_settings.py:TRANSPORTS",
-        "model/domains/routers.py:_OWN_LOGIN",
         "model/domains/routers.py:_caller_labels",
         "model/domains/routers.py:_password_labels",
         "model/domains/routers.py:_rule",

@@ -89,7 +89,7 @@ _SCRIPT = f"""
 unset DOCKER_CONTEXT
 export DOCKER_HOST=unix:///var/run/docker.sock LC_ALL=C
 {FIND_FOLDER}
-exec perl -e {shlex.quote(_WATCH)} -- "$folder" '{STAT_FORMAT}' '{_MARK}' "$shares"
+exec perl -e {shlex.quote(_WATCH)} -- "$folder" '{STAT_FORMAT}' '{_MARK}' "${{shares:-0}}"
 """
 """Prints five samples a second, until its input closes. The steps get the CPU weight `$shares`, unless that is 0."""
 
