@@ -324,7 +324,8 @@ class LocalCalls(Calls):
         variables = host.kernel.image_variables.get(asked or id, {})
         has_check = id in host.kernel.checked_images
         found = Image(id, digests, (), host.image_volumes.get(name, ()), layers_of(id), variables, has_check)
-        return replace(found, user=host.kernel.probes.files.image_users.get(id, found.user))
+        users = host.kernel.probes.files.image_users if host.kernel.probes else {}
+        return replace(found, user=users.get(id, found.user))
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())

@@ -134,7 +134,14 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
             ],
             "notes": ["waits for a node"],
             "remarks": [
-                {"text": "waits for a node", "severity": "note", "isRoutine": False, "losses": [], "consent": ""}
+                {
+                    "text": "waits for a node",
+                    "severity": "note",
+                    "isRoutine": False,
+                    "losses": [],
+                    "consent": "",
+                    "accepted": [],
+                }
             ],
             "changed": [],
             "fields": [],

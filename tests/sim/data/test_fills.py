@@ -289,7 +289,7 @@ async def test_a_fill_that_cannot_go_on_is_a_problem_and_can_be_given_up(notes: 
     del notes.web["volumes"]
     with pytest.raises(InvalidError, match="would start without its data"):
         await notes.send()
-    await notes.deploy("shop_web")
+    await notes.deploy("shop_web", "shop_data")
     assert (notes.seen(), notes.kept(), "ContainerKept" in await notes.problems()) == ({}, [first.id], True)
     notes.files.broken.clear()
     notes.mount()

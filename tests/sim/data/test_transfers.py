@@ -474,7 +474,7 @@ async def test_a_restore_under_another_name_touches_no_service(shop):
     await shop.do(RESTORE, as_name="yesterday")
     assert shop.content(source, "yesterday") == shop.restic.repository.tagged()[0].content
     assert (shop.tasks(), (await view(shop, "yesterday")).node) == (tasks, source.id)
-    with pytest.raises(RefusedError, match="shop_db mounts volume shop_data"):
+    with pytest.raises(RefusedError, match="live data of shop_db, in volume shop_data"):
         await shop.start(RESTORE, "yesterday", as_name=VOLUME)
 
 

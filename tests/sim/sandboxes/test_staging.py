@@ -294,6 +294,7 @@ def test_a_rescue_goes_after_a_question_unless_its_backup_is_out_of_reach(site: 
         site.await_transfer("rescue")
         site.skep("wait stack/rescue")
         assert "add --yes" in site.skep("stack rm rescue", code=1)
+        assert "add --yes" in site.skep("delete -f stacks/shop/compose.yaml --stack rescue", code=1)
         if "loss" in flags:
             site.admin.restic.repository.cut = True
             told = site.skep("stack rm rescue --yes", code=1)

@@ -6,6 +6,7 @@ from typing import Any
 
 from skep.cli.connection.api_requests import with_reason
 from skep.cli.connection.client import Client
+from skep.cli.inputs.rescues import ask_about_rescues
 from skep.cli.inputs.spec_files import apply_files, read_files, read_specs, show_plans
 from skep.cli.inputs.stack_files import StackFlags
 from skep.cli.reports.changes import report_changes, report_dry_run
@@ -110,6 +111,8 @@ def delete(
         plans = client.post("/v1/delete/plan", with_reason(body, why, if_generation), returns=list[PlanView])
         report_dry_run(plans, form, NOTHING_TO_DELETE)
         return
+    if stack and stack not in losses and not orphan:
+        ask_about_rescues(client, [stack], form)
     changes = client.post("/v1/delete", with_reason(body, why, if_generation), returns=list[ChangeView])
     report_changes(client, changes, wait, timeout_s, form, NOTHING_TO_DELETE)
 

@@ -1,11 +1,11 @@
 """The commands that show and manage a deployed stack. Those that all kinds share are in `objects.py`."""
 
-from collections.abc import Collection
 from typing import Any
 
 from skep.cli.commands.workload_logs import print_logs
 from skep.cli.connection.api_requests import loss_query, path_of, quoted, with_query, with_reason
 from skep.cli.connection.client import Client
+from skep.cli.inputs.rescues import ask_about_rescues
 from skep.cli.inputs.spec_files import FILES_TIMEOUT_S
 from skep.cli.reports.changes import report_changes, report_dry_run
 from skep.cli.responses import (
@@ -20,7 +20,6 @@ from skep.cli.responses import (
 )
 from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.cli.terminal.output import emit, flush, plain, say, show_whole, tell
-from skep.cli.terminal.question import ask, can_ask
 from skep.cli.views import stack_tables, tables
 from skep.cli.views.describe import fetch_advice, head, volumes_of
 from skep.cli.views.domain_lines import outage_text
@@ -253,7 +252,7 @@ def rm(
         report_dry_run([_plan_removal(client, path, condition, loss_query(losses)) for path in paths], form)
         return
     if not confirmed:
-        _ask_about_rescues(client, [name for name in names if name not in losses], form)
+        ask_about_rescues(client, [name for name in names if name not in losses], form)
     changes: list[ChangeView] = []
     errors = []
     for path in paths:
@@ -269,20 +268,6 @@ def rm(
         report_changes(client, changes, wait, timeout_s, form)
     if errors:
         raise CommandError("\n".join(errors))
-
-
-def _ask_about_rescues(client: Client, names: Collection[str], form: str) -> None:
-    """Raise CommandError unless the user agrees to delete the data of the rescues among these stacks."""
-    views = client.get("/v1/stacks", returns=list[KeyView]) if names else []
-    sandboxes = ((view["name"], view["sandbox"]) for view in views if not view["removed"])
-    rescues = [name for name, mark in sandboxes if name in names and mark and mark["kind"] == "rescue"]
-    if not rescues:
-        return
-    loss = f"the removal of {', '.join(rescues)} deletes its volumes, with all changes since its restore"
-    if not can_ask(form):
-        raise CommandError(f"{loss}. To go ahead, add --yes")
-    say(plain(f"Warning: {loss}."))
-    ask()
 
 
 def _plan_removal(client: Client, path: str, *query: str) -> PlanView:
