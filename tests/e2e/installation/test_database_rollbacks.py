@@ -37,7 +37,7 @@ def test_a_version_that_has_run_stays_and_one_that_could_not_start_goes(laptop: 
         deploy("sleep 1d", exits=0)
         assert "was rolled back" in deploy("/missing")
         assert program() == "sleep"
-        assert "because the new version of web may have changed the data of db" in deploy("sh -c 'exit 3'")
+        assert "the new version of web may have changed the data of db" in deploy("sh -c 'exit 3'")
         assert program() == "sh"
         assert "was rolled back" in deploy("sh -c 'exit 4'", "--rollback-on-failure")
         assert program() == "sleep"
