@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from skep.planner.releases.changes import Change, Reach, Release, Services, data_obstacle
+from skep.model.docker.engine import Task
+from skep.planner.releases.changes import Change, Reach, Release, Services, data_obstacle, has_never_run
 from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from skep.specs.stack_service import workload_of
@@ -65,6 +66,25 @@ def test_a_new_program_stays_once_it_has_run_beside_a_database(
     db: dict[str, Any], web: dict[str, Any], reach: Reach, obstacle: str
 ) -> None:
     assert data_obstacle(Release(revision(web=WEB, db=db), [revision(web=web, db=db)]), reach) == obstacle
+
+
+NO_START = ("failed", "starting container failed: no such file")
+
+
+@pytest.mark.parametrize(
+    ("ends", "expected"),
+    [
+        ([NO_START, ("ready", "")], True),
+        ([("rejected", "No such image"), ("preparing", "")], True),
+        ([NO_START, ("starting", "")], False),
+        ([NO_START, ("failed", "task: non-zero exit (3)")], False),
+        ([("preparing", "")], False),
+        ([], False),
+    ],
+)
+def test_only_refused_starts_show_that_a_version_has_never_run(ends: list[tuple[str, str]], expected: bool) -> None:
+    tasks = [Task("id", "web", "node", 1, state, "running", "", error, "", 1) for state, error in ends]
+    assert has_never_run(tasks) == expected
 
 
 def test_a_moved_tag_and_a_new_service_are_new_programs() -> None:

@@ -14,10 +14,9 @@ from skep.controller.state.stack_history import current_deploy, good_releases, s
 from skep.controller.state.stack_workloads import wanted_workloads
 from skep.model.docker.engine import Task
 from skep.model.docker.images import same_image, unaliased
-from skep.model.docker.swarm_errors import is_failed_start
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, ServiceImage
-from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle
+from skep.planner.releases.changes import NO_SUCCESS, Reach, Release, data_obstacle, has_never_run
 from skep.planner.stacks.deploy import ServiceFacts
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, readable, spec_of
@@ -114,13 +113,7 @@ def _has_started_nothing(tasks: Sequence[Task], record: Record, since_s: float) 
     """
     new_image = record.image if record.image != record.settled_image else ""
     new = [task for task in tasks if task.created_s >= since_s or (new_image and same_image(task.image, new_image))]
-    return bool(new) and not any(map(_may_have_run, new))
-
-
-def _may_have_run(task: Task) -> bool:
-    """Whether the task's program has started, or its node has yet to say that it has not."""
-    is_unplaced = not task.node_id
-    return not (is_unplaced or task.state == "rejected" or is_failed_start(task.error))
+    return has_never_run(new)
 
 
 def _is_idle(service: ServiceFacts, since_s: float) -> bool:

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from enum import Flag, auto
 
 from skep.model.databases.database_images import is_database_server
+from skep.model.docker.engine import Task
+from skep.model.docker.swarm_errors import is_failed_start
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.volumes.volumes import NO_DATA
 from skep.planner.domains.watch import labels_digest
@@ -17,6 +19,8 @@ from skep.planner.volumes.databases import server_mounts
 
 NO_SUCCESS = "no earlier deploy has succeeded"
 _REMOVED = "has left the file, and could change data if it ran again"
+_BEFORE_START = ("new", "pending", "assigned", "accepted", "preparing", "ready")
+"""The states of a task whose program has yet to start."""
 
 Services = Mapping[str, WorkloadSpec]
 """The workloads of a stack's revision, by the short names of their services."""
@@ -96,6 +100,15 @@ class Reach:
     idle: Collection[str] = ()
     jobs: Collection[str] = ()
     unstarted: Collection[str] = ()
+
+
+def has_never_run(tasks: Sequence[Task]) -> bool:
+    """Whether one of these tasks could not start, and none has. Swarm prepares the next attempt at once."""
+
+    def is_refused(task: Task) -> bool:
+        return not task.node_id or task.state == "rejected" or is_failed_start(task.error)
+
+    return any(map(is_refused, tasks)) and all(is_refused(task) or task.state in _BEFORE_START for task in tasks)
 
 
 def data_obstacle(release: Release, reach: Reach) -> str:
