@@ -27,6 +27,9 @@ CLOSED = "closed"
 NO_DATA = re.compile(r"/(dev|proc|sys|run|var/run|etc/localtime|etc/timezone)(/.*)?|.*\.sock")
 """Host paths that containers mount to talk to their node."""
 
+_OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")
+"""Paths that any new host has too. Monitoring agents mount them."""
+
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 """Docker's rule for local volumes. It excludes templates, whose volumes differ from task to task."""
 
@@ -135,6 +138,16 @@ def is_on_disk(driver: str, options: Iterable[tuple[str, str]]) -> bool:
     given = dict(options)
     is_bound = given.get("type", "") in ("", "none") or bool({"bind", "rbind"} & {*given.get("o", "").split(",")})
     return driver in ("", "local") and (is_bound or given.get("device", "").startswith("/dev/"))
+
+
+def may_have_data(path: str) -> bool:
+    """Whether a host path is anything but a socket, a device or the host's own files."""
+    return not (NO_DATA.fullmatch(path) or _OF_HOST.fullmatch(path))
+
+
+def is_path_with_data(mount: Mount) -> bool:
+    """Whether it is a bind mount of a path that `may_have_data`."""
+    return mount.type == "bind" and may_have_data(mount.source)
 
 
 def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...]:

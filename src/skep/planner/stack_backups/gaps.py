@@ -17,10 +17,9 @@ from skep.model.formats.addresses import normal_address
 from skep.model.restic.restic import Repository
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
 from skep.model.stack_backups.gaps import Gap, GapKind
-from skep.model.volumes.volumes import Pin, backup_policies, is_on_disk
+from skep.model.volumes.volumes import Pin, backup_policies, is_on_disk, is_path_with_data
 from skep.planner.builds import builds_in
 from skep.planner.stacks.objects import declared, external, references
-from skep.planner.volume_backups.host_folders import is_path_with_data
 from skep.planner.volume_backups.members import Exclusion, members_of, unsuited
 from skep.planner.volumes.live_containers import is_listed
 

@@ -14,11 +14,8 @@ from dataclasses import dataclass
 from skep.model.errors import Fault
 from skep.model.spec import Kind, Mount, WorkloadSpec
 from skep.model.views.overview import Attention, ProblemView
-from skep.model.volumes.volumes import NO_DATA, is_on_disk
+from skep.model.volumes.volumes import is_on_disk, may_have_data
 from skep.planner.volumes.live_containers import is_listed
-
-_OF_HOST = re.compile(r"/|/(var/lib/docker(/containers|/volumes)?|var/log|etc/(hostname|machine-id|ssl/certs))/?")
-"""Paths that any new host has too. Monitoring agents mount them."""
 
 _FILE = re.compile(
     r".*[^/]\.(cfg|cnf|conf|config|crt|csv|db|env|html|ini|js|json|key|log|pem|php|pid|properties|py|sh|socket|sql"
@@ -54,15 +51,6 @@ class HostFolder:
         )
 
 
-def is_path_with_data(mount: Mount) -> bool:
-    """Whether it is a bind mount of anything but a socket, a device or the host's own files."""
-    return mount.type == "bind" and _may_have_data(mount.source)
-
-
-def _may_have_data(path: str) -> bool:
-    return not (NO_DATA.fullmatch(path) or _OF_HOST.fullmatch(path))
-
-
 def written_folders(specs: Iterable[WorkloadSpec]) -> Iterator[tuple[WorkloadSpec, HostFolder]]:
     """Each writable host folder of these services of a stack, with its service."""
     for spec in specs:
@@ -70,7 +58,7 @@ def written_folders(specs: Iterable[WorkloadSpec]) -> Iterator[tuple[WorkloadSpe
             source = _host_path(mount)
             target = posixpath.normpath(mount.target)
             is_file = mount.type == "bind" and _FILE.fullmatch(target)
-            is_folder = source and _may_have_data(source) and not is_file
+            is_folder = source and may_have_data(source) and not is_file
             if spec.stack and is_folder and not (mount.read_only or mount.disposable):
                 yield spec, HostFolder(spec.stack.service, source, target)
 

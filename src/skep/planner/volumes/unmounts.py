@@ -13,8 +13,7 @@ from skep.model.docker.images import repository
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stacks.paths import mounted_paths, path_key
 from skep.model.stacks.risks import Risk, RiskKind
-from skep.model.volumes.volumes import is_local, kept_volumes
-from skep.planner.volume_backups.host_folders import is_path_with_data
+from skep.model.volumes.volumes import is_local, is_path_with_data, kept_volumes
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.database_moves import database_moves, follows_database
 from skep.planner.volumes.live_containers import is_listed
