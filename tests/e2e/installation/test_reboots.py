@@ -154,7 +154,8 @@ def test_a_restart_of_docker_runs_the_hook_and_a_crash_does_not(stacks: dict[str
     host = notes.host
 
     def await_worker(*, but: str = "") -> str:
-        eventually(lambda: notes.container("worker") not in ("", but), True)
+        with notes.laptop.explaining_failures():
+            eventually(lambda: notes.container("worker") not in ("", but), True)
         worker = notes.container("worker")
         eventually(lambda: worker in listed(host), True)
         return worker
