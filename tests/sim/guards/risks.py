@@ -212,6 +212,7 @@ def outdated_failed_build(site: Site, road: Road) -> None:
     site.file["services"]["app"] = app = {"build": "../../../shop", "command": ["exit 1"]}
     app["deploy"] = {"restart_policy": {"max_attempts": 1}}
     assert not road.take(site).has_succeeded
+    site.skep("stack rollback shop --wait")  # beside a database, skep does not do that itself
     del app["command"]
     site.screen.commit_code("Fix the start")
     refused(site, road, "its source has changed since.*--accept-loss shop_app")

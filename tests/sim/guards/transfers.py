@@ -267,7 +267,7 @@ def shared_with_sandbox(site: Site, road: Road) -> None:
     if road is roads.ROLLBACK:
         assert site.deploy().has_succeeded
         site.web["volumes"].pop()
-        assert site.deploy().has_succeeded
+        assert site.deploy("--accept-loss beta_data").has_succeeded
     site.write("blog", {"services": {"app": {"image": "web:3", "volumes": ["data:/data"]}}, "volumes": {"data": {}}})
     site.write("beta", {"x-skep": {"sandbox_of": "blog", "password": False}})
     site.skep("deploy beta --yes")
@@ -280,7 +280,7 @@ def one_writer(site: Site, road: Road) -> None:
     """No service takes a volume over while its old writer still runs, as after a rename."""
     if road is roads.ROLLBACK:
         site.web["volumes"] = []
-        assert site.deploy().has_succeeded
+        assert site.deploy("--accept-loss shop_uploads").has_succeeded
         site.db["volumes"].append("uploads:/uploads")
         assert site.deploy().has_succeeded
         refused(site, road, "without the mount on shop_db", "--to 2")

@@ -89,13 +89,14 @@ def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -
         health = "healthy"
     else:
         health = "unhealthy"
+    ended = view.completed if view and status.state is ServiceState.ORPHANED else 0
     return MemberView(
         id=f"{stack}_{service.name}",
         slot=service.name,
         life=status.state.value,
         health=health,
         current=view is None or not (view.outdated or status.state is ServiceState.WAITING),
-        running=view.ready if view else 0,
+        running=max(0, view.ready - ended) if view else 0,
         wanted=view.desired if view else count,
         detail=status.detail,
     )
