@@ -164,7 +164,9 @@ def values_for(parameter: inspect.Parameter) -> list[object]:
     return [sample] if parameter.default is parameter.empty else [sample, parameter.default]
 
 
-INTENTS = [one for name, one in inspect.getmembers(suggest, inspect.isfunction) if name[0] != "_" and name != "chain"]
+PARTS = ("chain", "accept_loss")
+"""These return no whole command."""
+INTENTS = [one for name, one in inspect.getmembers(suggest, inspect.isfunction) if name[0] != "_" and name not in PARTS]
 
 
 @pytest.mark.parametrize("intent", INTENTS)

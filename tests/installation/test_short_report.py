@@ -134,8 +134,8 @@ def test_the_plan_keeps_each_other_change_and_warning(shop: Shop) -> None:
     shop.start()
     shop.services["db"]["volumes"] = ["data:/dta"]
     shop.services["web"]["user"] = "7"
-    short = shop.plan("2", no_backup=True)
-    full = shop.plan("2", no_backup=True, is_short=False)
+    short = shop.plan("2", no_backup=True, losses=["shop_data"])
+    full = shop.plan("2", no_backup=True, losses=["shop_data"], is_short=False)
     assert short[1] == "  If the image changes: replace web"
     assert sum(line.startswith("  Warning:") for line in short) == 2
     assert [line for line in full if line not in short] == [
@@ -145,7 +145,7 @@ def test_the_plan_keeps_each_other_change_and_warning(shop: Shop) -> None:
     ]
     assert "  Note: a build that differs also replaces shop_web" not in full
     del shop.services["web"]["user"]
-    unsure = shop.plan("2", is_short=False, is_outdated=lambda _: False)
+    unsure = shop.plan("2", losses=["shop_data"], is_short=False, is_outdated=lambda _: False)
     assert "  Note: a build that differs also replaces shop_web" in unsure
     shop.services["db"]["volumes"] = ["other:/data"]
     assert any(line.startswith("  Blocked:") for line in shop.plan("2"))
