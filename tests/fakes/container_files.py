@@ -65,7 +65,8 @@ class TaskFiles:
 
     `image_volumes` has the paths of each image's `VOLUME`s, and whether its containers have written there.
     `image_databases` has the SQLite files that each image's containers write beside the code, unless they have a mount
-    at /database. `broken` has the names of the hosts whose engines list no files.
+    at /database. `broken` has the names of the hosts whose engines list no files, and `unlisted` the IDs of
+    the containers whose changes time out.
     `refused` has the names of the files that no engine unpacks, and `file_bytes` is the size of each file.
     A trial copy takes `trial_s` for each.
     `trials` has the hosts and volumes of the trial copies that exist, and `writes_s` the times at which copies began.
@@ -80,6 +81,7 @@ class TaskFiles:
         self.image_files: dict[str, dict[str, ImageFile]] = {}
         self.owners: dict[str, VolumeOwners] = {}
         self.broken: set[str] = set()
+        self.unlisted: set[str] = set()
         self.refused: set[str] = set()
         self.file_bytes = 1
         self.trial_s = 0.5
@@ -187,6 +189,8 @@ class FakeContainerFiles(Calls):
         raise NotFoundError(f"No such container: {id}")
 
     async def changes(self, container: str) -> Mapping[str, bool]:
+        if container in self._files.unlisted:
+            raise UnavailableError("no response in time")
         return self._files.changes(await self._opened(container))
 
     async def listing(self, container: str, path: str, skipped: Collection[str] = ()) -> Listing:

@@ -96,6 +96,7 @@ class Find:
     is_kept_for_fill: only a fill has kept its container, which Swarm would have deleted in time.
     is_passed_over: the service has got a volume in its place, without this data.
     left_out: the paths of its first files that a fill has not copied, if the volume has got the others.
+    is_outdated: its kept container has not been searched since it ended, so it may have more data.
     """
 
     service: str
@@ -114,6 +115,7 @@ class Find:
     created_s: float = 0.0
     ended_s: float = 0.0
     left_out: tuple[str, ...] = ()
+    is_outdated: bool = False
 
     @property
     def places(self) -> list[str]:

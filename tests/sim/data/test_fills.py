@@ -4,10 +4,11 @@ import pytest
 
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.unsaved import KEPT_PREFIX
-from skep.model.views.views import Caller
+from skep.model.views.views import ApplyOptions, Caller
 from skep.planner.unsaved.keeping import KEPT_MAX
 from tests.fakes.container_files import COPY_S
 from tests.sim.data.notes import ANN, DATABASE, SHOP, Notes, with_notes
+from tests.sim.stack_files import request
 
 
 @pytest.mark.guard
@@ -153,6 +154,40 @@ async def test_a_container_that_its_host_has_renamed_stays_kept_however_short_it
     assert not any(notes.files.containers[id].name.startswith(KEPT_PREFIX) for id in (first, second.id))
 
 
+@pytest.mark.guard
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_a_kept_container_stays_for_files_that_came_after_its_last_search(is_readable: bool) -> None:
+    @with_notes
+    async def run(notes: Notes) -> None:
+        notes.write(db="rows")
+        await notes.sleep(1000)
+        notes.write(a="1")
+        notes.files.unlisted |= set() if is_readable else {notes.container.id}
+        first = await notes.crash()
+        assert ("/app/media" in (await notes.problems(5))["ContainerKept"]) is is_readable
+        notes.mount("/database")
+        await notes.deploy()
+        assert (notes.seen(), notes.kept()) == ({"/database/db.sqlite3": "rows"}, [first])
+        notes.files.unlisted.clear()
+        assert "add `web-media:/app/media`" in (await notes.problems(120))["ContainerKept"]
+        notes.web["volumes"].append("media:/app/media")
+        notes.project.file["volumes"]["media"] = {}
+        await notes.deploy()
+        assert (notes.seen(), notes.kept()) == ({"/database/db.sqlite3": "rows", "/app/media/a": "1"}, [])
+
+    run()
+
+
+@with_notes
+async def test_the_plan_of_a_deploy_names_all_data_at_once(notes: Notes) -> None:
+    notes.write(db="rows")
+    await notes.sleep(1000)
+    notes.write(a="1")
+    notes.web["environment"]["RELEASE"] = "2"
+    [plan] = await notes.project.core.dry_runs.plan(request(notes.project.spec()), ApplyOptions(deploy_follows=True))
+    assert f"loses the database {DATABASE} and the uploads in /app/media" in "\n".join(plan.stack.notes)
+
+
 @with_notes
 async def test_a_container_that_is_gone_is_reported_as_a_loss(notes: Notes) -> None:
     notes.write(a="1")
@@ -289,7 +324,7 @@ async def test_a_fill_that_cannot_go_on_is_a_problem_and_can_be_given_up(notes: 
     del notes.web["volumes"]
     with pytest.raises(InvalidError, match="would start without its data"):
         await notes.send()
-    await notes.deploy("shop_web", "shop_data")
+    await notes.deploy("shop_data")
     assert (notes.seen(), notes.kept(), "ContainerKept" in await notes.problems()) == ({}, [first.id], True)
     notes.files.broken.clear()
     notes.mount()

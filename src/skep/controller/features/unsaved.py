@@ -6,6 +6,7 @@ from skep.controller.loop.supervisor import Supervisor
 from skep.controller.unsaved.copies import FillCopies
 from skep.controller.unsaved.fills import Fills
 from skep.controller.unsaved.keeper import Keeper
+from skep.controller.unsaved.last_searches import LastSearches
 from skep.controller.unsaved.shutdown_lists import SHUTDOWN_LISTS, ShutdownLists
 from skep.controller.unsaved.watch import UnsavedWatch
 from skep.controller.workloads.swarm.held_requests import RequestHolds
@@ -19,6 +20,7 @@ class UnsavedFeature(Feature):
         self._records = core.unsaved
         self._clock = core.clock
         keeper = Keeper(core.unsaved, core.jobs, core.node_engines.if_known, core.clock)
+        self._last_searches = LastSearches(core.finds, core.node_engines.if_known, core.clock)
         self._shutdown_lists = None
         if (installed := core.options.installed) and world.host_control:
             self._shutdown_lists = ShutdownLists(installed.name, core.unsaved, core.hosts.parts, world.host_control)
@@ -50,6 +52,7 @@ class UnsavedFeature(Feature):
     def start(self, supervisor: Supervisor) -> None:
         supervisor.repeat("mounts", self._watch.search, Alarm(self._clock))
         supervisor.repeat("kept containers", self._watch.follow, self._watch.alarm)
+        supervisor.repeat("the search of kept containers", self._last_searches.step, self._last_searches.alarm)
         if self._shutdown_lists:
             supervisor.repeat(SHUTDOWN_LISTS, self._shutdown_lists.step, self._shutdown_lists.alarm)
         self._records.documents.listeners.append(self.fills.resume)

@@ -42,7 +42,7 @@ class Searching(Enum):
     NEVER = auto()
     """Only the earlier finds count."""
     EARLY = auto()
-    """Like NEVER, but a search begins for the deploy that follows."""
+    """Like NEVER, but a search begins for the deploy that follows. With earlier finds, it is like NOW."""
     UNLESS_EARLY = auto()
     """Like NOW, but the results of such a search count."""
 
@@ -84,6 +84,8 @@ class Finds:
             why = str(error) or "the Swarm has not responded in time"
             return (await self.unlisted(cluster, why, is_excused=is_down or not searches)).of(services, node_id)
         if searching is Searching.EARLY:
+            if (await self.recall(cluster, containers)).finds:  # the block must name all data
+                return await self.search(cluster, containers, REQUEST_S)
             self.early.begin(cluster, containers, REQUEST_S)
         if not searches:
             return await self.recall(cluster, containers)

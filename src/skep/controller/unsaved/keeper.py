@@ -70,7 +70,8 @@ class Keeper:
         container = await engine.container(find.container) if engine else None
         is_running = container is not None and container.state in ("running", "paused")
         if container and container.name == kept_name(find):  # by its host's shutdown hook, so Swarm never deletes it
-            kept = replace(lost, state=FindState.KEPT, is_given_up=keeping.was_meant(find, task))
+            was_meant = keeping.was_meant(find, task)
+            kept = replace(lost, state=FindState.KEPT, is_given_up=was_meant, is_outdated=not was_meant)
             return find if is_running else kept
         if keeping.was_meant(find, task):
             return lost
@@ -79,7 +80,9 @@ class Keeper:
         if is_running:  # its node has yet to stop it
             return find
         is_kept = await _rename(engine, find.container, kept_name(find))
-        return replace(lost, state=FindState.KEPT if is_kept else FindState.LOST, is_given_up=False)
+        return replace(
+            lost, state=FindState.KEPT if is_kept else FindState.LOST, is_given_up=False, is_outdated=is_kept
+        )
 
     async def keep(self, cluster: str, engine: Engine, find: Find) -> None:
         """Keep an ended container for a fill. `find` counts if none is stored."""
@@ -96,7 +99,7 @@ async def _follow_kept(engine: Engine, find: Find, task: Task | None) -> Find | 
     """Give a container back to Swarm if it is no longer needed. Remove it if Swarm has forgotten its task."""
     if await engine.container(find.container) is None:
         return None
-    if not find.is_given_up:
+    if find.is_outdated or not find.is_given_up:
         await _rename(engine, find.container, kept_name(find))
         return find
     if task and task.desired_state != "remove":

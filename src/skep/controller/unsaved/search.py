@@ -16,7 +16,7 @@ from types import MappingProxyType
 
 from skep.controller.node_facts.facts import NodeFacts
 from skep.model.databases.databases import is_within
-from skep.model.docker.engine import Node
+from skep.model.docker.engine import Container, Node
 from skep.model.doctor.doctor import ContainerFiles, NoReport, Obstacle
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, StaleTermError
 from skep.model.logs.logs import LogLine, LogOptions
@@ -187,6 +187,12 @@ async def _by_listings(engine: Engine, id: str) -> ContainerFiles | None:
     container = await engine.container(id)
     if container is None or container.state not in ("running", "paused"):
         return None
+    return await listed_files(engine, container)
+
+
+async def listed_files(engine: Engine, container: Container) -> ContainerFiles:
+    """The files of a container by its engine's listings, which is the only way for one that has ended."""
+    id = container.id
     access = engine.container_files
     changes = await access.changes(id)
     layer: list[ListedFile] = []

@@ -86,6 +86,21 @@ def find_of(container: LiveContainer, found: ContainerFiles) -> Find | None:
     return replace(find, site=container.site, covered=covered, created_s=container.created_s)
 
 
+def with_later_data(find: Find, later: Find | None) -> Find:
+    """The find of a kept container after its last search. A fill has taken only the data that was known before."""
+
+    def is_known(folder: DataFolder) -> bool:
+        around = (known for known in find.folders if _includes(known, folder))
+        return any(not known.is_beside_code or {*folder.databases} <= {*known.databases} for known in around)
+
+    new = [folder for folder in later.folders if not is_known(folder)] if later and find.is_outdated else []
+    if not new:
+        return replace(find, is_outdated=False)
+    others = (known for known in find.folders if not any(_includes(folder, known) for folder in new))
+    folders = (*(() if find.is_given_up else others), *new)
+    return replace(find, folders=folders, is_given_up=False, is_outdated=False)
+
+
 def may_lose(spec: WorkloadSpec, folder: DataFolder) -> bool:
     """Whether a workload says that this data may be lost: by `unsaved`, or by a disposable volume in its place."""
     disposable = (clean_path(mount.target) for mount in spec.mounts if mount.disposable)

@@ -343,7 +343,8 @@ def dropped_fill_risks(fills: Sequence[Fill], specs: Sequence[WorkloadSpec], *, 
         for spec in (spec for spec in specs if spec.name in fill.services and not is_mounted(fill, spec)):
             mount = next(mount for mount in fill.mounts if mount.service == spec.name)
             state = "is in" if fill.has_files else "skep is moving into"
-            yield _dropped(spec.name, f"its data, which {state} volume {fill.volume}", mount.target)
+            risk = _dropped(spec.name, f"its data, which {state} volume {fill.volume}", mount.target)
+            yield risk if is_rollback else replace(risk, names=(fill.volume,))  # as for any other lost mount
 
 
 def interruption_risks(fills: Sequence[Fill], services: Collection[str], action: str) -> Iterator[Risk]:

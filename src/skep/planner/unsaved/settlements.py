@@ -37,7 +37,8 @@ def settled(record: UnsavedRecord, settlement: Settlement) -> UnsavedRecord:
 
 def _settled_find(find: Find, settlement: Settlement) -> Find:
     is_removed = find.state is FindState.KEPT and find.service in settlement.removed
-    return replace(find, is_given_up=True) if is_removed or find.container in settlement.given_up else find
+    is_given_up = is_removed or find.container in settlement.given_up
+    return replace(find, is_given_up=True, is_outdated=False) if is_given_up else find
 
 
 def _settled_fill(stored: Fill, planned: Fill | None, settlement: Settlement) -> Fill | None:
