@@ -22,6 +22,7 @@ ROADS = (Road.INSTALL, Road.PUSH, Road.BY_HAND)
 BACKED_UP = {"backup": {"to": REPOSITORY.name}}
 UNSAVED = {"backup": False}
 COMPOSE = {"compose": True}
+UNSAVED_APP: dict[str, Any] = {"x-skep": {"unsaved": ["/app"]}}
 PGDATA = "data:/var/lib/postgresql/data"
 
 
@@ -83,6 +84,9 @@ VARIANTS = {
     "folder": Edit(DATA, stack("data:/data", name="store"), risk=EMPTY),
     "unmounted": Edit(DATA, stack()),
     "unmounted, unsaved": Edit(DATA, stack(**{"x-skep": {"unsaved": ["/data"]}}), PASSES),
+    "inside an unsaved folder": Edit(stack("data:/app/data", **UNSAVED_APP), stack("data:/app/dta", **UNSAVED_APP)),
+    "unsaved host folder": Edit(stack("/srv/app:/app", **UNSAVED_APP), stack(), PASSES, "no longer have"),
+    "host folder, saved now": Edit(stack("/srv/app:/app", **UNSAVED_APP), stack("data:/app"), risk="/srv/app at /app"),
     "last reader": Edit(stack("data:/data:ro"), stack(), risk="no service would mount volume shop_data"),
     "host folder": Edit(ON_HOST, stack("data:/data", top=UNSAVED), risk="/srv/data at /data, but volume shop_data"),
     "another volume": Edit(DATA, stack(volumes=["data:/data", "files:/files"]), PASSES),
@@ -177,6 +181,16 @@ def test_the_way_back_from_a_version_that_never_came_up_is_free(roads: Roads, hi
         roads.command("start")
     result = roads.send(Road.INSTALL, ON_16)
     assert result.has_succeeded, result.told
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_a_failed_release_may_be_reverted_if_its_new_volume_is_empty(roads: Roads, has_files: bool) -> None:
+    roads.start(Road.INSTALL, stack())
+    assert not roads.send(Road.INSTALL, stack("data:/data", BAD)).has_succeeded
+    [host] = (node.host for node in roads.site.swarm.nodes.values() if "shop_data" in node.host.volumes)
+    roads.site.world.probes.files.volume(host, "shop_data").update({"upload": "1"} if has_files else {})
+    result = roads.send(Road.INSTALL, stack())
+    assert (result.has_succeeded, losses_in(result.told)) == (not has_files, ["shop_data"] * has_files)
 
 
 def test_a_rebuild_and_a_rollback_are_never_blocked(roads: Roads) -> None:

@@ -15,7 +15,7 @@ from skep.controller.state.stack_history import stack_of
 from skep.controller.state.stack_workloads import wanted_workloads
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release, UnsavedGuard
-from skep.controller.volume_pins import Pins
+from skep.controller.volume_pins import LOOK_S, Pins
 from skep.model.docker.engine import Node, Service, Volume
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, RejectedError, UnavailableError
 from skep.model.spec import Kind, WorkloadSpec
@@ -164,7 +164,24 @@ class DataRisks:
 
     # --- Lost mounts
 
-    async def confirmed(self, cluster: str, unmounts: Sequence[Unmount]) -> list[Risk]:
-        """The risks of those unmounts that leave data behind. A volume counts if a node may have it."""
+    async def confirmed(self, cluster: str, unmounts: Sequence[Unmount], untried: Collection[str] = ()) -> list[Risk]:
+        """The risks of those unmounts that leave data behind.
+
+        A volume counts if a node may have it. One of the `untried` counts only if it may also have files.
+        """
         exists = await self._existence(cluster, {name for one in unmounts for name in (one.volume, one.copy) if name})
-        return [one.risk for one in unmounts if exists.get(one.volume) is not False and not exists.get(one.copy)]
+        lost = [one for one in unmounts if exists.get(one.volume) is not False and not exists.get(one.copy)]
+        return [one.risk for one in lost if not (one.volume in untried and await self._is_empty(cluster, one.volume))]
+
+    async def _is_empty(self, cluster: str, volume: str) -> bool:
+        """Whether each node has answered that it has no file of the volume."""
+        nodes = await self._nodes(cluster)
+        seen = await self.pins.look_for(cluster, volume, nodes)
+        if not nodes or seen.remote or len(seen.has | seen.lacks) < len(nodes):
+            return False
+        try:
+            async with asyncio.timeout(LOOK_S):
+                engines = [await self.unsaved.sources.engine(cluster, node) for node in nodes if node.id in seen.has]
+                return all([await engine.container_files.is_empty(volume) for engine in engines])
+        except (UnavailableError, NotReadyError, NotFoundError, RejectedError, TimeoutError):
+            return False

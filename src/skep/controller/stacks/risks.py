@@ -10,6 +10,7 @@ from skep.controller.admission.database_versions import DatabaseChange
 from skep.controller.stacks.failed_images import failed_image_risks
 from skep.controller.stacks.preview import ServicePreview
 from skep.controller.stacks.survey import StackSurvey
+from skep.controller.state.stack_history import current_deploy, good_releases, stack_of
 from skep.controller.state.stack_workloads import workloads_of
 from skep.controller.unsaved.finds import Searching
 from skep.controller.unsaved.guard import Release
@@ -19,6 +20,7 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stacks.paths import path_volumes
 from skep.model.stacks.risks import FolderVolumes, Risk, Road
 from skep.model.views.views import PLAIN, ApplyOptions
+from skep.model.volumes.volumes import kept_volumes
 from skep.planner.render.service_spec import UID_LABEL
 from skep.planner.render.stack_service import origin_of, replicas_of
 from skep.planner.sandboxes.guards import opening_risks
@@ -117,7 +119,8 @@ class StackRisks:
         """The risks of changed mounts, and of new volumes that may be meant to have another stack's data."""
         cluster = survey.cluster.name
         folder = _folder(survey, options)
-        risks = await self.data.confirmed(cluster, _unmounts(survey, folder))
+        unmounts = _unmounts(survey, folder)
+        risks = await self.data.confirmed(cluster, unmounts, _untried_volumes(survey) if unmounts else ())
         if survey.rollback:
             return [replace(risk, text=f"{risk.text}. A rollback moves no data", remedy="") for risk in risks]
         if survey.cluster.kind in CONTAINER_CLUSTERS:
@@ -212,6 +215,16 @@ def _unmounts(survey: StackSurvey, folder: FolderVolumes) -> list[Unmount]:
     others = (*survey.stored_workloads(), *running.values()) if dropped else ()
     kept = {mount.source for spec in others if spec.name not in ending for mount in spec.mounts}
     return [*lost, *(unmount for unmount in dropped if unmount.volume not in kept)]
+
+
+def _untried_volumes(survey: StackSurvey) -> set[str]:
+    """The volumes that the stack has got since its last good release. Users take a failed one back in their files."""
+    if survey.before is None or current_deploy(survey.before).succeeded:
+        return set()
+    good = good_releases(survey.before)[:1]
+    proven = (spec for revision in good for spec in workloads_of(stack_of(revision.spec), survey.cluster.name))
+    mounted = {volume for spec in survey.deployed() for volume in kept_volumes(spec)}
+    return mounted.difference(*map(kept_volumes, proven))
 
 
 def _second_writers(survey: StackSurvey) -> Iterator[Risk]:

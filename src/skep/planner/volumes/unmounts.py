@@ -16,7 +16,7 @@ from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.volumes.volumes import is_local, is_path_with_data, kept_volumes
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.database_moves import database_moves, follows_database
-from skep.planner.volumes.live_containers import is_listed
+from skep.planner.volumes.live_containers import is_kept, is_listed
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +66,8 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Iterable[Mount]) ->
     """Those of the old workload's written `mounts` that the new one lacks."""
     for before in mounts:
         after = _mount_at(new, before.target)
-        is_kept = after is not None and _place(after) == _place(before)
-        if is_kept or follows_database(old, new, before) or not _has_data(old, new, before):
+        stays = after is not None and _place(after) == _place(before)
+        if stays or follows_database(old, new, before) or not _has_data(old, new, before):
             continue
         effect = f"{new.name} would no longer have the data of {_source(before)} at {before.target}"
         if after and after.source:
@@ -80,9 +80,18 @@ def _of_mounts(old: WorkloadSpec, new: WorkloadSpec, mounts: Iterable[Mount]) ->
 
 def _has_data(old: WorkloadSpec, new: WorkloadSpec, mount: Mount) -> bool:
     """Whether a written mount has files to keep. A host file that becomes a config or a secret had only settings."""
-    if not mount.source or is_listed(old, mount.target) or is_listed(new, mount.target):
+    after = _mount_at(new, mount.target)
+    is_saved_now = after is not None and is_kept(after)
+    if not mount.source or _is_unsaved(new, mount) or (_is_unsaved(old, mount) and not is_saved_now):
         return False
     return mount.type == "volume" or (is_path_with_data(mount) and not _has_file_at(new, mount.target))
+
+
+def _is_unsaved(spec: WorkloadSpec, mount: Mount) -> bool:
+    """Whether `unsaved` gives the mount's files up. A volume inside a listed folder is still saved."""
+    if not is_local(mount):
+        return is_listed(spec, mount.target)
+    return any(_is_same(path, mount.target) for path in (spec.stack.options.unsaved_paths if spec.stack else ()))
 
 
 def _remedy(old: WorkloadSpec, new: WorkloadSpec, before: Mount, after: Mount | None) -> str:
@@ -147,7 +156,7 @@ def dropped_volumes(
     users = {volume: user for volume, user in users.items() if volume not in mounted}
     for volume, user in users.items():
         effect = f"no service would mount volume {volume} any more, which has the data of {user}"
-        remedy = f"To keep using that data, mount it again, or give its successor `name: {volume}`"
+        remedy = f"To keep using the data, mount the volume again, or give its successor `name: {volume}`"
         yield Unmount(Risk(RiskKind.VOLUME_DROPPED, effect, names=(volume,), remedy=remedy), volume)
 
 
