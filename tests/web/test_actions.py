@@ -139,6 +139,20 @@ def test_a_held_enter_and_a_stale_plan_change_nothing(page: Page, site: Site, co
     expect(page).to_have_url(re.compile("#/service/web$"))
 
 
+def test_a_drain_that_leaves_a_host_folder_needs_the_services_name(page: Page, site: Site) -> None:
+    site.apply(WEB | {"Name": "wiki", "Count": 1, "Mounts": [{"Type": "bind", "Source": "/srv", "Target": "/pages"}]})
+    site.settle()
+    node = site.node_of("wiki.1")
+    site.open(page, f"#/machine/{node.id}")
+    dialog = plan_of(page, "Drain…", "Unsafe for wiki: it would start empty elsewhere")
+    dialog.get_by_label("Drain even though").check()
+    expect(button(dialog, f"Drain {node.name}")).to_be_disabled()
+    dialog.get_by_label("Type wiki to accept the loss").fill("wiki")
+    confirm(dialog, f"Drain {node.name}")
+    site.skip(60)
+    assert site.node_of("wiki.1").id != node.id
+
+
 def test_a_machine_is_drained_and_activated(page: Page, site: Site) -> None:
     node = site.node_of("shop_db.1")
     site.open(page, f"#/machine/{node.id}")

@@ -92,6 +92,9 @@ from skep.ports import Engine
 from skep.service_updates import send_update
 from skep.store.documents import decode, decode_pin, encode, pin_path, spec_of
 
+_AWAY = (VolumeState.UNAVAILABLE, VolumeState.LOST, VolumeState.LEFT_BEHIND)
+"""The states in which a problem advises a pin to another node."""
+
 LOOK_S = 15.0
 """Time for a node's engine to list its volumes. It includes a login."""
 
@@ -628,7 +631,11 @@ class Pins:
         live = next((service for service in data.services if service.name == user.spec.name), None)
         found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
         spare = await self._spare_node(user) if any(map(is_stranded, found)) else ""
-        pins = service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes), spare)
+        group = {site.volume for site in found}
+        if any(site.state in _AWAY for site in found):
+            group |= linked(found[0].volume, await self.declared(user.cluster))[0]
+        tasks = data.tasks_of(live) if live else ()
+        pins = service_pins(user.spec, live, tasks, found, len(data.nodes), spare, sorted(group))
         lacks_constraint = live is not None and bool(pins.due) and not pins_of(live.spec)
         if lacks_constraint and user.spec.count > 1 and pinned_by(user.spec) and _is_deploy(user, data):
             pins = replace(pins, gathers=await self._may_gather(user, data))

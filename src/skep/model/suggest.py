@@ -17,12 +17,13 @@ INSTALL = "skep install"
 """Applies an installation's hosts and settings. For its stacks, use `deploy`."""
 
 NO_RECEIVER = "Alerts reach nobody. Run `skep init --alerts`, or write `alerts = false` at the top of skep.toml."
+"""The line for an installation that lacks a receiver."""
 
 NO_HEARTBEAT = (
     "If the only manager dies, no alert is sent. To add a heartbeat, run `skep init --alerts` on a terminal. To go "
     "without, write `alerts = false` at the top of skep.toml."
 )
-"""The line for an installation that lacks a receiver."""
+"""The line for an installation with one manager that lacks a heartbeat."""
 
 
 class SiteKind(Enum):

@@ -32,8 +32,8 @@ async def test_a_refusal_says_that_a_pinned_service_would_wait(shop):
 async def test_a_service_without_its_constraint_starts_empty_only_by_its_name(shop):
     await shop.deploy_with_docker()
     await shop.deploy(adopt=True)
-    refusal = rf"shop_db: it would start empty elsewhere, .* \({VOLUME}\).*`--accept-loss shop_db`.* --move-data"
-    for force in (False, True):
+    for force, flags in ((False, "--accept-loss shop_db --force"), (True, "--accept-loss shop_db")):
+        refusal = rf"shop_db: it would start empty elsewhere, .* \({VOLUME}\).*`{flags}`.* --move-data"
         with pytest.raises(RefusedError, match=refusal):
             await shop.core.nodes.drain(shop.node().id, "", Caller("ann"), force=force)
     with pytest.raises(RefusedError, match="use --force"):

@@ -130,12 +130,13 @@ def _path(name: str, action: str) -> str:
 def _refuse_harm(name: str, effects: Sequence[DrainEffectView], *, force: bool) -> None:
     """Raise CommandError if the server would refuse a drain with these effects."""
     flush()
+    lacks_force = not force and any(effect["needsForce"] for effect in effects)
     if losing := [effect["service"] for effect in effects if effect["losesFiles"] and not effect["isUnseen"]]:
-        flags = plain(suggest.accept_loss(*losing))
+        flags = plain(suggest.accept_loss(*losing)) + (" --force" if lacks_force else "")
         raise CommandError(f"draining node {name} would give data up. To accept that, add {flags}")
     if any(effect["isUnseen"] for effect in effects):
         raise CommandError(f"skep could not search node {name} for data outside volumes. Try again")
-    if not force and any(effect["needsForce"] for effect in effects):
+    if lacks_force:
         flags = "--move-data or --force" if any(effect["pinned"] for effect in effects) else "--force"
         raise CommandError(f"draining node {name} needs {flags}")
 
@@ -177,7 +178,7 @@ def effects_table(effects: list[DrainEffectView]) -> Table:
         (
             effect["service"],
             f"{effect['replicas']} of {effect['running']}",
-            effect["effect"] + (" (unsafe)" if effect["needsForce"] else ""),
+            effect["effect"] + (" (unsafe)" if effect["needsForce"] or effect["losesFiles"] else ""),
             effect["detail"],
         )
         for effect in effects

@@ -71,7 +71,8 @@ def refuse_harm(node: Node, effects: Sequence[DrainEffectView], drain: Drain) ->
     """Raise RefusedError if a drain with these effects needs --accept-loss or --force."""
     if losses(effects):
         move = ". To move its volumes first, use --move-data" if any(one.pinned for one in effects) else ""
-        raise RefusedError(f"cannot drain node {node.hostname}. {losses(effects)}{move}")
+        outages = [effect for effect in _unaccepted(effects, drain) if effect.needs_force and not drain.force]
+        raise RefusedError(f"cannot drain node {node.hostname}. {losses(effects, outages)}{move}")
     effects = _unaccepted(effects, drain)
     if harm(effects) and not drain.force:
         move = "To move its data first, use --move-data. " if any(effect.pinned for effect in effects) else ""

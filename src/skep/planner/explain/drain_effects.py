@@ -177,11 +177,17 @@ def early_leavers(effects: Sequence[DrainEffectView], services: Sequence[Service
     return {effect.service for effect in effects if effect.effect == "replace" and not effect.volumes}
 
 
-def losses(effects: Sequence[DrainEffectView]) -> str:
-    """Describe the effects that need --accept-loss, and that flag. Empty if none needs it."""
+def losses(effects: Sequence[DrainEffectView], outages: Sequence[DrainEffectView] = ()) -> str:
+    """Describe the effects that need --accept-loss, and that flag. Empty if none needs it.
+
+    The `outages` need --force beside it.
+    """
     losing = [effect for effect in effects if effect.loses_files]
-    details = "; ".join(f"{effect.service}: {effect.detail}" for effect in losing)
     flags = suggest.accept_loss(*(effect.service for effect in losing if not effect.is_unseen))
+    told = dict.fromkeys((*losing, *outages)) if flags else losing
+    details = "; ".join(f"{effect.service}: {effect.detail}" for effect in told)
+    if flags and outages:
+        return f"{details}. To give the data up and accept the outage, repeat the command with `{flags} --force`"
     return f"{details}. To give the data up and go on, repeat the command with `{flags}`" if flags else details
 
 

@@ -180,5 +180,6 @@ def _obstacles(request: RoundRequest, survey: RoundSurvey, taken: Sequence[Round
             yield f"node {node.name}: {survey.faults[node.id]}"
         if losses := checks.losses_of(node.outages, "To give the data up and go on, use"):
             yield f"node {node.name}: {losses}. To go on without the node, use --ignore {node.name}"
-        elif not request.force and (harm := [str(one) for one in node.outages if one.needs_force]):
+        harm = [str(outage) for outage in node.outages if outage.needs_force and not outage.loses_files]
+        if harm and not request.force:
             yield f"node {node.name} needs --force: {'; '.join(harm)}"

@@ -147,7 +147,7 @@ def _why_no_single_copy(survey: VolumeSurvey, volume: str) -> str:
     is_spread = site.pin is None and any(not is_single(service.spec) for service in survey.data.users(volume))
     if site.state is VolumeState.SPLIT or (is_spread and site.state is not VolumeState.LOST):
         return f"several nodes each have their own volume {volume}. Choose one with `skep volume pin {volume} NODE`"
-    return changes.two_copies(site) if site.pin and site.pin.strayed_to else ""
+    return changes.two_copies(survey, site) if site.pin and site.pin.strayed_to else ""
 
 
 def _source_refusals(survey: VolumeSurvey, volume: str, stack: str = "") -> Iterator[str]:

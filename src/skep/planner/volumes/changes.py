@@ -84,7 +84,7 @@ def present_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -
     if site.state is VolumeState.REMOTE or seen.remote:
         raise RefusedError(f"volume {volume} needs no pin: its data is not on a node's disk")
     if pin and pin.strayed_to:
-        raise RefusedError(two_copies(site))
+        raise RefusedError(two_copies(survey, site))
     if site.node and site.state is not VolumeState.SPLIT:
         return site.node
     nodes = survey.data.nodes
@@ -114,7 +114,7 @@ def _why_unknown(site: VolumeSite, holders: Sequence[Node], unasked: Sequence[No
         yield "no node has it"
 
 
-def two_copies(site: VolumeSite) -> str:
+def two_copies(survey: VolumeSurvey, site: VolumeSite) -> str:
     """The refusal for a volume that a service has left behind, and has since written on another node."""
     assert site.pin is not None
     volume = site.volume
@@ -122,7 +122,7 @@ def two_copies(site: VolumeSite) -> str:
     new = site.pin.strayed_to
     return (
         f"volume {volume} has its earlier data on node {old}, and a newer copy on node {new}. Choose one: "
-        f"`{suggest.pin_with_loss(volume, 'NODE')}`"
+        f"`{suggest.pin_with_loss(volume, 'NODE', volumes_sharing_node(survey, volume))}`"
     )
 
 
@@ -131,7 +131,7 @@ def fresh_node(survey: VolumeSurvey, site: VolumeSite, seen: VolumePresence) -> 
     volume = site.volume
     data = survey.data
     if site.pin and site.pin.strayed_to:
-        raise RefusedError(two_copies(site))
+        raise RefusedError(two_copies(survey, site))
     if site.state is VolumeState.REMOTE:
         raise RefusedError(f"volume {volume} is mounted by {', '.join(site.services)}, and is not on a node's disk")
     volumes = volumes_sharing_node(survey, volume)
@@ -174,7 +174,7 @@ def copy_in_use(survey: VolumeSurvey, site: VolumeSite, node: Node, *, is_known_
     if is_live_copy(survey, site, node):
         return f"the copy on node {node.name} is the one in use. To give the volume up, leave out --node"
     if pin and pin.strayed_to == node.name:
-        return two_copies(site)
+        return two_copies(survey, site)
     tasks = ((service, task) for service in data.users(volume) for task in data.tasks_of(service))
     if user := next((service.name for service, task in tasks if task.runs and task.node_id == node.id), ""):
         return f"{user} runs on the copy of volume {volume} on node {node.name}"

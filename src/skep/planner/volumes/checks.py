@@ -168,7 +168,8 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
         if is_bound and (
             new := [constraint for constraint in unmet_constraints(spec, site.node) if constraint not in known]
         ):
-            yield f"{excluded(site, new)}. Change the constraint, or first {start_empty(volume)}"
+            last_resort = start_empty(volume, kept_volumes(before or spec))
+            yield f"{excluded(site, new)}. Change the constraint, or first {last_resort}"
 
 
 # --- Warnings

@@ -231,11 +231,13 @@ def service_pins(
     tasks: Sequence[Task],
     sites: Sequence[VolumeSite],
     node_count: int,
-    spare_node: str = "",
+    spare_node: str,
+    group: Sequence[str],
 ) -> ServicePins:
     """The pins of a workload's service, given the sites of its volumes. Its status shows only the worst trouble.
 
-    `spare_node` is the node that the advice names in place of one that is gone.
+    `spare_node` is the node that the advice names in place of one that is gone. A pin takes the whole `group` of
+    volumes along, so the advice gives them all up.
     """
     has_unplaced_task = any(task.desired_state in WANTED_STATES and not task.node_id for task in tasks)
     is_waiting = (live is None and spec.count > 0) or has_unplaced_task
@@ -244,18 +246,18 @@ def service_pins(
     # The volumes whose constraints the service has, or is created with.
     binding = [site for site in sites if site.volume in constrained or (live is None and site in due)]
     # The troubles, worst first: the spec must not be sent, the node is away, data is left behind, a pin is missing.
-    blocked = [trouble for site in sites if (trouble := _blocked(spec, live, site, is_bound=site in due))]
+    blocked = [trouble for site in sites if (trouble := _blocked(spec, live, site, group, is_bound=site in due))]
     stranded = tuple(site.volume for site in binding if is_stranded(site))
     stack = spec.stack.stack if spec.stack else ""
     absent = [
         replace(trouble, stranded=stranded, stack=stack, spare_node=spare_node)
         for site in binding
-        if is_waiting and (trouble := _absent(site, spare_node or "NODE"))
+        if is_waiting and (trouble := _absent(site, spare_node or "NODE", group))
     ]
     own = [site for site in sites if live and site.volume in pinned_by(spec)]
-    strayed = [_left_behind(spec, site) for site in own if site.state is VolumeState.LEFT_BEHIND]
+    strayed = [_left_behind(spec, site, group) for site in own if site.state is VolumeState.LEFT_BEHIND]
     loose = [_not_pinned(site) for site in own if node_count > 1 and _is_loose(spec, site)]
-    copied = [_has_other_copies(site) for site in own if _runs_beside_pin(spec, site, constrained)]
+    copied = [_has_other_copies(site, group) for site in own if _runs_beside_pin(spec, site, constrained)]
     return ServicePins(
         kept=kept_volumes(spec),
         due=tuple(site.volume for site in due),
@@ -296,12 +298,15 @@ def _runs_beside_pin(spec: WorkloadSpec, site: VolumeSite, constrained: Collecti
     return is_apart and site.pin is not None and site.pin.labelled
 
 
-def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_bound: bool) -> VolumeTrouble | None:
+def _blocked(
+    spec: WorkloadSpec, live: Service | None, site: VolumeSite, group: Sequence[str], *, is_bound: bool
+) -> VolumeTrouble | None:
     """Why the workload's spec must not be sent."""
     if live is None and site.state is VolumeState.LEFT_BEHIND and site.volume in pinned_by(spec):
-        return waiting(_left_behind(spec, site).cause, _left_behind(spec, site).advice)
+        left = _left_behind(spec, site, group)
+        return waiting(left.cause, left.advice)
     if is_bound and site.node and site.volume in pinned_by(spec) and (excluding := unmet_constraints(spec, site.node)):
-        return waiting(excluded(site, excluding), f"Change the constraint, or {start_empty(site.volume)}.")
+        return waiting(excluded(site, excluding), f"Change the constraint, or {start_empty(site.volume, group)}.")
     return None
 
 
@@ -311,17 +316,17 @@ def excluded(site: VolumeSite, constraints: Sequence[str]) -> str:
     return f"volume {site.volume} is on node {node}, which does not meet {', '.join(constraints)}"
 
 
-def start_empty(volume: str, node: str = "NODE") -> str:
+def start_empty(volume: str, group: Iterable[str], node: str = "NODE") -> str:
     """The advice on how to start without the pinned data, as the end of a sentence."""
-    return f"start without the data on another node: `{suggest.pin_with_loss(volume, node)}`"
+    return f"start without the data on another node: `{suggest.pin_with_loss(volume, node, group)}`"
 
 
-def _absent(site: VolumeSite, spare_node: str) -> VolumeTrouble | None:
+def _absent(site: VolumeSite, spare_node: str, group: Sequence[str]) -> VolumeTrouble | None:
     """The trouble of a service whose volume's node takes no tasks now, or None if it does."""
     volume = site.volume
     node = site.node
     waits = f"waits for volume {volume} on node {site.pin.node_name}" if site.pin else f"waits for volume {volume}"
-    last_resort = f"As a last resort, {start_empty(volume, spare_node)}."
+    last_resort = f"As a last resort, {start_empty(volume, group, spare_node)}."
     if node is None:
         cause = f"{waits}, which has left the Swarm" if site.pin else f"{waits}, whose node has left the Swarm"
         found = f"If a node has the data, run `skep volume pin {volume} NODE`."
@@ -333,13 +338,14 @@ def _absent(site: VolumeSite, spare_node: str) -> VolumeTrouble | None:
         return replace(waiting(f"{waits}, which is down", "Bring the node back if you can."), last_resort=last_resort)
     if node.availability != "active":
         state = "drained" if node.availability == "drain" else "paused"
-        return waiting(f"{waits}, which is {state}", f"Run `skep activate {node.name}`, or {start_empty(volume)}.")
+        advice = f"Run `skep activate {node.name}`, or {start_empty(volume, group)}."
+        return waiting(f"{waits}, which is {state}", advice)
     if is_closed(node, volume):
         return waiting(f"{waits}, where its old container has yet to stop", "If this lasts, restart Docker there.")
     return None
 
 
-def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
+def _left_behind(spec: WorkloadSpec, site: VolumeSite, group: Sequence[str]) -> VolumeTrouble:
     """The trouble of a service that has started on another node than its data."""
     assert site.pin is not None
     volume = site.volume
@@ -350,15 +356,15 @@ def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
         ConditionType.UNPINNED,
         "DataLeftBehind",
         f"{who}started on node {new} without the data of volume {volume}, which is on node {old}",
-        f"Both copies are kept. Return to the data with `{suggest.pin_with_loss(volume, old)}`, or keep the new "
-        f"copy with `{suggest.pin_with_loss(volume, new)}`.",
+        f"Both copies are kept. Return to the data with `{suggest.pin_with_loss(volume, old, group)}`, or keep the "
+        f"new copy with `{suggest.pin_with_loss(volume, new, group)}`.",
     )
 
 
-def _has_other_copies(site: VolumeSite) -> VolumeTrouble:
+def _has_other_copies(site: VolumeSite, group: Sequence[str]) -> VolumeTrouble:
     assert site.pin is not None
     node = site.pin.node_name
-    pin = suggest.pin_with_loss(site.volume, node)
+    pin = suggest.pin_with_loss(site.volume, node, group)
     return VolumeTrouble(
         ConditionType.UNPINNED,
         "NotPinned",
