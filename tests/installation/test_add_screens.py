@@ -33,7 +33,18 @@ volumes: {db: {}}
 """
 SETTINGS = {f"conf/part{number}.ini": "[shop]\n" for number in range(30)}
 PROJECT = {"compose.yaml": COMPOSE, "Dockerfile": DOCKERFILE, **SETTINGS}
-ANSWERS = ("--mount", ".=code", "--mount", "conf=settings", "--data", "web:/app/media", "--samples", "replace")
+ANSWERS = (
+    "--mount",
+    ".=code",
+    "--mount",
+    "conf=settings",
+    "--data",
+    "web:/app/media",
+    "--samples",
+    "replace",
+    "--start-first",
+    "yes",
+)
 NEXT = "Nothing is deployed yet. Commit the folder, and run `skep install`."
 
 
@@ -78,7 +89,7 @@ def unwrapped(lines: list[str]) -> str:
 
 def test_a_usual_project_fits_one_screen_with_its_questions() -> None:
     replies = (("`.` is mounted", "code"), ("`conf` is mounted", "settings"), ("Which folders of web", "/app/media"))
-    screen = add("../shop", *DOMAIN, replies=(*replies, ("published samples", "replace")))
+    screen = add("../shop", *DOMAIN, replies=(*replies, ("published samples", "replace"), ("at once", "yes")))
     assert len(screen) <= LINES, "\n".join(screen)
     assert screen[-1] == NEXT
     text = unwrapped(screen)

@@ -36,7 +36,7 @@ class Stage:
     workdir: empty if it is that of the base image.
     inputs: the patterns that reach it from the context, also through other stages and the mounts of a `RUN`. A stage
         that gives it only installed packages passes none on.
-    has_check: it declares a health check.
+    has_check: it declares a health check. names_check: it has a `HEALTHCHECK`, even if that is `NONE`.
     """
 
     base: str = ""
@@ -49,6 +49,7 @@ class Stage:
     entrypoint: tuple[str, ...] = ()
     command: tuple[str, ...] = ()
     has_check: bool = False
+    names_check: bool = False
 
 
 def read_stage(text: str, target: str = "", arguments: Mapping[str, str] | None = None) -> Stage:
@@ -134,7 +135,7 @@ def _after(stage: Stage, instruction: str, words: Sequence[str], stages: Mapping
         case "CMD":
             stage = replace(stage, command=tuple(words))
         case "HEALTHCHECK":
-            stage = replace(stage, has_check=words[0].upper() != "NONE")
+            stage = replace(stage, has_check=words[0].upper() != "NONE", names_check=True)
         case "COPY" | "ADD" if copy := _copy(words, stage.workdir):
             has_only_packages = copy.origin and all(map(_PACKAGES.search, copy.sources))
             inputs = () if has_only_packages else _inputs(copy.origin, copy.sources, stages)

@@ -655,7 +655,7 @@ COMMANDS = (
                 "--healthcheck",
                 metavar="SERVICE=off",
                 many=True,
-                help="Turn off the HEALTHCHECK that a worker inherits from its Dockerfile, or `keep` it.",
+                help="Turn off the HEALTHCHECK that a worker inherits, or `keep` it. Neither gets skep's own check.",
             ),
             option(
                 "middleware",
@@ -706,6 +706,13 @@ COMMANDS = (
                 metavar="add|skip",
                 many=True,
                 help="Add `.env` to the project's .dockerignore, if git ignores that file and a build copies it.",
+            ),
+            option(
+                "start_first",
+                "--start-first",
+                metavar="yes|no",
+                many=True,
+                help="Let a release's old and new container share the web server's volumes, as suits uploads.",
             ),
             FULL_REPORT,
         ],

@@ -8,11 +8,12 @@ from pathlib import Path
 from skep.installation.builds.leaks import leak_refusals
 from skep.installation.copies import NO_VERSION, version_of
 from skep.installation.hidden_code import with_hidden_code_warnings
-from skep.installation.projects.containers import Container, find_containers
+from skep.installation.projects.containers import find_containers
 from skep.installation.projects.database_signs import server_folder
 from skep.installation.projects.decisions import Decisions, decide, take_decisions
 from skep.installation.projects.differences import blackout_warnings, stack_warnings
 from skep.installation.projects.encryption import take_files
+from skep.installation.projects.health_checks import add_http_check, check_start_often, runs_build
 from skep.installation.projects.live_values import address_questions, take_live_values
 from skep.installation.projects.local_dotenv import ignore_questions, take_dotenv_mounts
 from skep.installation.projects.project import ProjectFiles, escaped
@@ -22,6 +23,7 @@ from skep.installation.projects.samples import sample_questions, supply_database
 from skep.installation.projects.sketch import Previous, Sketch
 from skep.installation.projects.supplied import supply_hidden_samples, take_supplied
 from skep.installation.projects.trial import check_sketch, read_sketch
+from skep.installation.projects.update_order import order_questions, take_order
 from skep.model.databases.database_images import is_data_store
 from skep.model.defaults import Defaults
 from skep.model.folder import ENV_SECRET
@@ -39,9 +41,6 @@ from skep.specs.stack_service import workload_of
 DUMP_INTERVAL = "15m"
 FILES_INTERVAL = "1h"
 """The `every` of a stack with a dump, and of one with only files. A backup of changed files freezes their writers."""
-
-START_INTERVAL = "250ms"
-"""The pause between the first health checks of a routed service or a database. Swarm hides it until one passes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +75,7 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
     if isinstance(decisions, list):
         return decisions
     sketch = make_sketch(decisions, destination, Previous())
-    domains = {answers.domain: decisions.route, **decisions.paths} if decisions.route else {}
-    for domain, route in domains.items():
-        settings = sketch.own_section("services", route.service, EXTENSION)
-        settings.update(domain=domain, port=route.port, **balancer_settings(decisions.project, route))
-    routed = {route.service for route in domains.values()}
-    for name, container in find_containers(decisions.project, decisions.answers).items():
-        if name in routed or is_data_store(container.image):
-            _check_start_often(sketch, container)
+    _add_routes_and_checks(sketch, decisions, destination.defaults)
     check_sketch(sketch, destination.defaults)
     supply_hidden_samples(sketch, decisions.answers)
     first = read_sketch(sketch, destination.defaults)
@@ -92,9 +84,11 @@ def plan_addition(files: ProjectFiles, destination: Destination, answers: Answer
         *address_questions(decisions),
         *ignore_questions(sketch, first, decisions.answers),
         *sample_questions(sketch, decisions.answers),
+        *order_questions(decisions.project, first.contents, decisions.answers),
     ]
-    if questions:
+    if any(answers.is_interactive or not question.is_optional for question in questions):
         return questions
+    take_order(sketch, first.contents, decisions.answers)
     take_samples(sketch, decisions.answers)
     take_supplied(sketch)
     take_dotenv_mounts(sketch, first, decisions.answers)
@@ -160,10 +154,20 @@ def _is_relative(location: str) -> bool:
     return bool(location) and is_path(location) and not location.startswith(("/", "~"))
 
 
-def _check_start_often(sketch: Sketch, container: Container) -> None:
-    """Give a health check START_INTERVAL in the user's file. In the generated one, an update would restart services."""
-    if container.has_check and "start_interval" not in container.service.section("healthcheck"):
-        sketch.own_section("services", container.name, "healthcheck")["start_interval"] = START_INTERVAL
+def _add_routes_and_checks(sketch: Sketch, decisions: Decisions, defaults: Defaults) -> None:
+    """Write the domains into the user's file, and the health checks of their services and of the databases."""
+    answers = decisions.answers
+    domains = {answers.domain: decisions.route, **decisions.paths} if decisions.route else {}
+    for domain, route in domains.items():
+        settings = sketch.own_section("services", route.service, EXTENSION)
+        settings.update(domain=domain, port=route.port, **balancer_settings(decisions.project, route))
+    routed = {route.service for route in domains.values()}
+    built = {service.name for service in read_sketch(sketch, defaults).contents.services if runs_build(service)}
+    for name, container in find_containers(decisions.project, answers).items():
+        if name in routed & built:
+            add_http_check(sketch, container, answers, defaults)
+        if name in routed or is_data_store(container.image):
+            check_start_often(sketch, container)
 
 
 def _add_backup(sketch: Sketch, decisions: Decisions, destination: Destination) -> None:

@@ -133,4 +133,6 @@ def port_warnings(project: Project, stack: Stack, own_file: str) -> Iterator[str
         if port and named and port not in named:
             others = ", ".join(map(str, named))
             fact = f"the domain leads to port {port} of {listener.service}, but the project names {others}"
-            yield f"{fact}. If the port has changed, correct `port` in {own_file}"
+            test = " ".join(stack.project.section("services", listener.service, "healthcheck").get("test", ()))
+            keys = "`port` and the `healthcheck`" if f"port={port} " in test else "`port`"
+            yield f"{fact}. If the port has changed, correct {keys} in {own_file}"

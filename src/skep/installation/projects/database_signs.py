@@ -126,8 +126,24 @@ def find_sign(project: Project, container: Container, others: Collection[Contain
         return next(filter(None, signs), None)
     if sign := next(_file_signs(project, container), None):
         return sign
-    has_server = any(map(server_folder, others)) or any(map(_SERVER_URL.match, container.variables.values()))
-    return None if has_server or container.has_volume else _source_sign(project, container)
+    return None if _has_server(container, others) or container.has_volume else _source_sign(project, container)
+
+
+def may_keep_sqlite(project: Project, container: Container, others: Collection[Container]) -> bool:
+    """Whether the project shows an SQLite database that one of the container's volumes may have.
+
+    Beside a database server, a driver in the code or a file outside the volumes is usually only for development.
+    """
+    if any(_named_databases(container)) or any(_argument_databases(container)):
+        return True
+    files = [*_sqlite_files(project, container)]
+    if _has_server(container, others):
+        return any(_may_keep(container, place) for file in files for place in _places(project, container, file))
+    return bool(files or _source_sign(project, container))
+
+
+def _has_server(container: Container, others: Collection[Container]) -> bool:
+    return any(map(server_folder, others)) or any(map(_SERVER_URL.match, container.variables.values()))
 
 
 def _sign_at(container: Container, text: str, path: str) -> Sign:
@@ -227,10 +243,13 @@ def _places(project: Project, container: Container, file: str) -> list[str]:
     return list(copied_to(container.stage, posixpath.relpath(file, context_of(project, container.builder))))
 
 
+def _sqlite_files(project: Project, container: Container) -> Iterator[str]:
+    named = (file for file in _own_files(project, container) if file.endswith(SQLITE_ENDINGS))
+    return filter(project.files.is_sqlite, named)
+
+
 def _file_signs(project: Project, container: Container) -> Iterator[Sign]:
-    for file in _own_files(project, container):
-        if not file.endswith(SQLITE_ENDINGS) or not project.files.is_sqlite(file):
-            continue
+    for file in _sqlite_files(project, container):
         places = _places(project, container, file)
         name = project.files.relative(file)
         text = f"{container.name} has the SQLite database {name} of the project"

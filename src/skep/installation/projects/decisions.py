@@ -153,6 +153,8 @@ def _warnings(decisions: Decisions, stack: str, stored: Answers | None) -> Itera
         yield from development_warnings(project, settled)
     elif settled.release or settled.checks:
         yield f"an update ignores {Flag.RELEASE} and {Flag.CHECK}, whose settings are in your compose.yaml"
+    if stored is not None and settled.of(Flag.START_FIRST):
+        yield f"an update ignores {Flag.START_FIRST}: write `deploy.update_config.order` into your compose.yaml"
 
 
 def _refuse_unusual_files(files: ProjectFiles, named: Sequence[str]) -> None:

@@ -79,7 +79,6 @@ def blackout_warnings(stack: Stack, neighbours: Sequence[JsonObject]) -> Iterato
     """The services whose releases interrupt a domain. Only a first `add` prints these, since each plan does too.
 
     Only plans say that a failed release is not rolled back, because there is nothing to do about it yet.
-    Only the user can let two containers share a volume: no file of a project shows that it will never hold SQLite.
     `neighbours` are the specs of the installation's other services, whose proxy may hold the requests.
     """
     specs = [*neighbours, *(service.body for service in stack.contents.services)]

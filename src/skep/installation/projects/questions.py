@@ -32,6 +32,8 @@ OPEN = "open"
 USE = "use"
 ADD = "add"
 SKIP = "skip"
+YES = "yes"
+NO = "no"
 
 ASK = "ask"
 """The reply that splits a question about several subjects into one for each."""
@@ -68,12 +70,13 @@ class Flag(StrEnum):
     POSTGRES = "--postgres"
     DOTENV = "--dotenv"
     DOCKERIGNORE = "--dockerignore"
+    START_FIRST = "--start-first"
     ENV = "--env"
 
     @property
     def key(self) -> str:
         """Its name among the stored answers, and among the command's arguments."""
-        return self.lstrip("-")
+        return self.lstrip("-").replace("-", "_")
 
 
 FORMS = {
@@ -90,13 +93,14 @@ FORMS = {
     Flag.POSTGRES: (r".+=(?:9\.[0-6]|[1-9][0-9])", "SERVICE=VERSION, such as db=17"),
     Flag.DOTENV: (r"=(?:use|skip)", "use or skip"),
     Flag.DOCKERIGNORE: (r"=(?:add|skip)", "add or skip"),
+    Flag.START_FIRST: (r"=(?:yes|no)", "yes or no"),
 }
 """The flags that take `SUBJECT=REPLY`, each with the pattern of its values, and that pattern in words.
 
 A reply without a subject is for all subjects that have none.
 """
 
-_NOT_STORED = (Flag.SAMPLES, Flag.DOCKERIGNORE)
+_NOT_STORED = (Flag.SAMPLES, Flag.DOCKERIGNORE, Flag.START_FIRST)
 _TRIAL_REPLIES = {Flag.DATA: NO_DATA, Flag.PORT: "80", Flag.POSTGRES: "17", Flag.ENV: "1"}
 _PLACEHOLDERS = {Flag.DATA: "PATH", Flag.PORT: "NUMBER", Flag.POSTGRES: "VERSION", Flag.ENV: "VALUE"}
 

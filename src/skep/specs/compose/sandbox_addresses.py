@@ -22,6 +22,7 @@ from skep.specs.compose.shapes import EXTENSION
 from skep.specs.compose.site_domains import SiteDomains
 
 _ASSIGNED = re.compile(r"""\s*(?:export\s+)?["']?([\w.-]+)["']?\s*[=:]""")
+_HOST_HEADER = re.compile(r"(\bHost: [\w.-]++(?![/:]))")
 _COMMENT = re.compile(r"\s*(?:#|//\s|;|\*\s|/\*|<!--)")
 
 
@@ -99,13 +100,20 @@ class _Texts:
             if words := list_at(container, key):
                 container[key] = [self._text(str(word), service.name, [service]) for word in words]
         if words := list_at(container, "Healthcheck", "Test"):
-            test = [self._text(str(word), service.name, [service]) for word in words]
+            test = [self._check_word(str(word), service) for word in words]
             container["Healthcheck"] = {**object_at(container, "Healthcheck"), "Test": test}
         hidden = service.options.hidden
         replaced = (self.keys.added(self.addresses.replaced(text), "", [service]) for text in hidden)
         options = replace(service.options, hidden=tuple(sorted({*hidden, *replaced})))
         body: JsonObject = {**service.body, "TaskTemplate": {**task, "ContainerSpec": container}}
         return replace(service, body=body, options=options)
+
+    def _check_word(self, word: str, service: StackService) -> str:
+        """A word of a health check. A `Host` header sends no request to its name, so it needs no counterpart."""
+        parts = _HOST_HEADER.split(word)
+        parts[::2] = (self._text(part, service.name, [service]) for part in parts[::2])
+        parts[1::2] = map(self.addresses.replaced, parts[1::2])
+        return "".join(parts)
 
     def _variable(self, entry: str, service: StackService) -> str:
         name, equals, value = entry.partition("=")

@@ -60,9 +60,8 @@ def projects(site: SampleSite, reader: Reader) -> None:
         laptop.write(f"../{project}/app.py", code)
         commit(laptop.folder.parent / project)
 
-    reader.take(
-        "skep add shop ../shop", answers=[("settings", "code"), ("hold data", "/app/media"), ("samples", "replace")]
-    )
+    answers = [("settings", "code"), ("hold data", "/app/media"), ("samples", "replace"), ("at once", "yes")]
+    reader.take("skep add shop ../shop", answers=answers)
     reader.take("cat stacks/shop/compose.yaml")
     reader.take("skep add wiki")
     reader.take("grep POSTGRES_PASSWORD")
