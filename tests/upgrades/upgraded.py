@@ -9,22 +9,26 @@ import tempfile
 import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from skep.docker.engine import DockerEngine
-from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.ports import Store
 from skep.store.copy import documents_of
-from skep.store.documents import BUILD_BACKUPS_PATH, decode, encode
 from skep.store.replicated import ReplicatedStore
 from skep.store.sqlite import SqliteStore
 from skep.store.swarm import SwarmDriver
 from tests.engines.etcd import etcd_cluster
 from tests.engines.ports import reserved_port
-from tests.upgrades.recorded import CONTROLLER, HOME, RELEASES, Recorded, folder_of
+from tests.upgrades.recorded import CONTROLLER, HOME, RECORDED, RELEASES, Recorded, folder_of, told_by
 
-SKEP = Path(sys.executable).parent / "skep"
+_SKEP_IN_THE_PAST = """
+import time
+now = time.time
+time.time = lambda: now() - {age_s}
+from skep.cli.main import main
+main()
+"""
 WITHIN_S = 180
 """A deadline and no promise."""
 
@@ -34,6 +38,7 @@ class Upgraded:
     """`home` is the path of the state directory in the recording, and `state` that of its copy.
 
     `documents` are those that today's code has read from the store, before any server has run.
+    `age_s` is the time since the recording. skep's clock is set back by it, or else backups would fall due over time.
     """
 
     recording: Path
@@ -42,10 +47,15 @@ class Upgraded:
     engines: dict[str, Recorded] = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
     documents: dict[str, bytes] = field(default_factory=dict)
+    age_s: float = 0.0
 
     @property
     def socket(self) -> Path:
         return self.state / "skep.sock"
+
+    @property
+    def program(self) -> tuple[str, ...]:
+        return (sys.executable, "-c", _SKEP_IN_THE_PAST.format(age_s=self.age_s))
 
     @property
     def acts(self) -> list[str]:
@@ -64,14 +74,14 @@ class Upgraded:
     async def run(self, *arguments: str) -> str:
         """The output of a command, which must succeed."""
         pipes = {"stdout": asyncio.subprocess.PIPE, "stderr": asyncio.subprocess.PIPE}
-        process = await asyncio.create_subprocess_exec(SKEP, *arguments, env=self.environment, **pipes)
+        process = await asyncio.create_subprocess_exec(*self.program, *arguments, env=self.environment, **pipes)
         out, err = await asyncio.wait_for(process.communicate(), WITHIN_S)
         assert process.returncode == 0, f"skep {' '.join(arguments)}:\n{(out + err).decode()}"
         return out.decode()
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
-        process = await asyncio.create_subprocess_exec(SKEP, "serve", env=self.environment)
+        process = await asyncio.create_subprocess_exec(*self.program, "serve", env=self.environment)
         try:
             yield
         finally:
@@ -85,7 +95,7 @@ async def upgraded(release: str, store: str = "sqlite", home: str = str(HOME)) -
     """`store` is one of STORES. The state directory is under /tmp, to be short enough for sockets."""
     async with AsyncExitStack() as stack:
         state = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="skep-", dir="/tmp")))
-        skep = Upgraded(RELEASES / release, home, state)
+        skep = Upgraded(RELEASES / release, home, state, age_s=_age_s(release))
         shutil.copytree(skep.recording / "state", state, dirs_exist_ok=True)
         state.chmod(0o700)  # noqa: ASYNC240 - the copy has the mode of the checkout, which follows the umask
         for name, answers in json.loads(skep.moved((skep.recording / "world.json").read_text())).items():
@@ -103,18 +113,18 @@ async def _read_and_move(skep: Upgraded, store: Store) -> None:
         skep.documents = await documents_of(store)
         for one in await store.list("cluster/"):
             await store.put(one.key, skep.moved(one.value.decode()).encode())
-        await _postpone_daily_jobs(store)
     finally:
         await store.close()
     if (settings := skep.state / "skep.toml").exists():
         settings.write_text(skep.moved(settings.read_text()))
 
 
-async def _postpone_daily_jobs(store: Store) -> None:
-    """A job lists a stack's saved builds once a day, with or without an upgrade. No recorded engine can run it."""
-    for one in await store.list(BUILD_BACKUPS_PATH):
-        record = decode(BuildBackupRecord, one.value)
-        await store.put(one.key, encode(replace(record, checked_s=time.time())))
+def _age_s(release: str) -> float:
+    """The time since the end of a recording, which comes within minutes of its last revision."""
+    if release not in RECORDED:
+        return 0.0  # it has no schedules
+    histories = told_by(release)["histories"].values()
+    return time.time() - max(revision["whenSeconds"] for history in histories for revision in history) - 600
 
 
 async def _sqlite(skep: Upgraded, _: AsyncExitStack) -> Store:
