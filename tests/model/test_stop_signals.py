@@ -13,6 +13,7 @@ from skep.model.swarm.stop_signals import ContainerProcess, StopTarget, tolerate
         (["postgres", "postgres"], "SIGINT", True),
         (["docker-init", "redis-server"], "SIGTERM", True),
         (["nginx"], "SIGQUIT", True),
+        (["php-fpm", "php-fpm"], "SIGQUIT", False),
         (["celery"], "SIGTERM", False),
         (["python3"], "SIGTERM", False),
         (["sh", "gunicorn"], "SIGTERM", False),

@@ -7,13 +7,14 @@ from dataclasses import dataclass
 _TOLERATED = {
     **dict.fromkeys(("gunicorn", "uvicorn", "redis-server", "valkey-server"), ("TERM",)),
     **dict.fromkeys(("mysqld", "mariadbd", "mongod", "memcached"), ("TERM",)),
-    **dict.fromkeys(("nginx", "php-fpm"), ("QUIT",)),
+    "nginx": ("QUIT",),
     "postgres": ("INT", "TERM"),
 }
 """By program, the signals that begin its orderly shutdown, and that change nothing once it has begun.
 
 The signal matters: Redis and Uvicorn quit at once on a second SIGINT, and nginx cuts its requests on the first SIGTERM.
-Apache is not listed, because a second SIGWINCH makes its prefork module cut the open requests.
+Apache is not listed, because a second SIGWINCH makes its prefork module cut the open requests. Nor is PHP-FPM,
+which cuts them on the first SIGQUIT.
 """
 
 _INITS = ("docker-init", "tini")
