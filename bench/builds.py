@@ -1,6 +1,6 @@
 """Deploys, a backup and a restore of a Django application: this checkout's skep, against another checkout's.
 
-Run with `.venv/bin/python -m bench.builds [ROUNDS] --checkout FOLDER`, where the folder has skep 0.8.0. Each checkout
+Run with `.venv/bin/python -m bench.builds [ROUNDS] --checkout FOLDER`, where the folder has skep 0.9.0. Each checkout
 gets a site of its own. The sites take turns, and each turn begins with all hosts at rest. The other options shorten
 the run. docs/internals/benchmarks.md has the method.
 
@@ -15,7 +15,7 @@ from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
 
 from bench.album.figures import Case, Figure, compare
-from bench.album.installation import Site, UpdateOrder, bare_site
+from bench.album.installation import Site, bare_site
 from bench.album.keys import key_costs
 from bench.album.tasks import Tasks
 from bench.lab import ROOT
@@ -29,23 +29,20 @@ DEPLOYS = {
     "variable": Tasks.variable,
 }
 """In this order, each task prepares the next."""
-OTHERS = {"status": Tasks.status, "backup": Tasks.backup, "restore": Tasks.restore}
+OTHERS = {"status": Tasks.status, "install": Tasks.install, "backup": Tasks.backup, "restore": Tasks.restore}
 """A restore comes last, because the next backup would have to read all files."""
-STATUS_TURNS = 10
-"""Of each round."""
+TURNS = {"status": 10, "install": 3}
+"""The turns of a short task in each round."""
 
 
 def parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    tasks, orders = [*DEPLOYS, *OTHERS], list(UpdateOrder)
+    tasks = [*DEPLOYS, *OTHERS]
     parser.add_argument("rounds", nargs="?", type=int, default=1)
     parser.add_argument("--checkout", type=Path, help="compare with the skep in this folder's .venv")
     parser.add_argument("--hosts", type=int, choices=(1, 3), default=1, help="the managers of each site")
     parser.add_argument("--only", nargs="+", choices=tasks, default=tasks, help="time only these tasks")
     parser.add_argument("--sizes", nargs="+", type=int, default=(1, 10), help="the data, as multiples of 250 MB")
-    parser.add_argument(
-        "--orders", nargs="+", type=UpdateOrder, choices=orders, default=orders, help="later sizes get only the last"
-    )
     parser.add_argument("--timeline", action="store_true", help="print each command's output and events with times")
     return parser.parse_args(arguments)
 
@@ -56,26 +53,21 @@ def prepare(sides: Sequence[Tasks], step: Callable[[Site], None]) -> None:
         list(threads.map(step, (side.site for side in sides)))
 
 
-def take_turns(sides: Sequence[Tasks], options: argparse.Namespace, orders: Sequence[UpdateOrder]) -> None:
+def take_turns(sides: Sequence[Tasks], options: argparse.Namespace) -> None:
     """Time the chosen tasks at the sites' present size."""
-    deploys = [task for name, task in DEPLOYS.items() if name in options.only]
-    for order in orders if deploys else ():
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(Tasks.set_order, sides, [order] * len(sides)))
-        for task in deploys * options.rounds:
-            for side in sides:
-                task(side)
-    for task in (task for name, task in OTHERS.items() if name in options.only):
-        for side in [*sides] * options.rounds * (STATUS_TURNS if task is Tasks.status else 1):
-            task(side)
+    names = [*DEPLOYS] * options.rounds
+    names += (name for name in OTHERS for _ in range(options.rounds * TURNS.get(name, 1)))
+    for name in filter(options.only.__contains__, names):
+        for side in sides:
+            (DEPLOYS | OTHERS)[name](side)
 
 
 def measure(sides: Sequence[Tasks], options: argparse.Namespace) -> None:
     """Install the sites, and collect their figures."""
     prepare(sides, Site.install)
-    for index, size in enumerate(sorted(options.sizes)):
+    for size in sorted(options.sizes):
         prepare(sides, lambda site, size=size: site.grow_to(size))
-        take_turns(sides, options, options.orders[-1:] if index else options.orders)
+        take_turns(sides, options)
     for side in sides:
         site = side.site
         side.figures[Case(Figure.MEMORY, site.data.size)].append(peak_mb(site.laptop))
@@ -86,9 +78,7 @@ def main() -> int:
     options = parse(sys.argv[1:])
     checkouts = {"skep": ROOT} | ({"other": options.checkout} if options.checkout else {})
     with redirect_stdout(sys.stderr), ExitStack() as stack:
-        sites = [
-            stack.enter_context(bare_site(*named, options.hosts, options.orders[0])) for named in checkouts.items()
-        ]
+        sites = [stack.enter_context(bare_site(*named, options.hosts)) for named in checkouts.items()]
         sides = [Tasks(site, prints_timeline=options.timeline) for site in sites]
         measure(sides, options)
     rows = list(compare(sides[0].figures, sides[1].figures if options.checkout else {}, options.hosts))

@@ -22,7 +22,7 @@ def await_rest(laptop: Laptop) -> None:
 
     def has_rested() -> bool:
         nonlocal busy_s
-        time.sleep(0.5)
+        time.sleep(1)
         if any(host.run(WORK) for host in laptop.hosts):
             busy_s = time.monotonic()
         return time.monotonic() - busy_s >= REST_S

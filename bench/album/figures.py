@@ -5,12 +5,12 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from statistics import median
 
-from bench.album.installation import UpdateOrder
 from bench.table import Row
 
 
 class Figure(StrEnum):
     RELEASE = "release with backup and migration"
+    RELEASE_CPU = "CPU of a release with a backup"
     MIGRATION = "release with a migration only"
     ROLLBACK = "rollback"
     ROLLBACK_END = "end of a rollback"
@@ -22,20 +22,22 @@ class Figure(StrEnum):
     BACKUP_JOBS = "jobs of a backup"
     RESTORE_JOBS = "jobs of a restore"
     STATUS = "status"
+    INSTALL = "install that changes nothing"
     MEMORY = "highest peak of a server's memory"
 
 
 AIMS = {
     Figure.RELEASE: 0.5,
-    Figure.MIGRATION: 0.55,
-    Figure.ROLLBACK: 0.7,
-    Figure.ROLLBACK_END: 0.4,
-    Figure.BACKUP: 0.4,
-    Figure.RESTORE: 0.4,
-    Figure.OUTAGE: 0.25,
+    Figure.RELEASE_CPU: 0.5,
+    Figure.MIGRATION: 0.6,
+    Figure.VARIABLE: 0.3,
+    Figure.ROLLBACK: 0.55,
+    Figure.BACKUP: 0.6,
+    Figure.STATUS: 0.7,
+    Figure.INSTALL: 0.7,
 }
-"""Shares of the times of skep 0.8.0, on one host and at size 1. That of a migration is for stop-first."""
-NO_GROWTH = {Figure.STATUS: 1.05, Figure.MEMORY: 1.01}
+"""Shares of the figures of skep 0.9.0, on one host and at size 1."""
+NO_GROWTH = {Figure.OUTAGE: 1.05, Figure.MEMORY: 1.01}
 """The figures that must stay as the reference's, apart from their noise."""
 OUTAGE_GROWTH_MAX = 1.5
 """The outage of a restore with more data, against that at size 1."""
@@ -45,14 +47,13 @@ _UNITS = {Figure.BACKUP_REQUESTS: "", Figure.BACKUP_JOBS: "", Figure.RESTORE_JOB
 
 @dataclass(frozen=True)
 class Case:
-    """A figure at a size of the data. Only a deploy's has an order."""
+    """A figure at a size of the data."""
 
     figure: Figure
     size: int
-    order: UpdateOrder | None = None
 
     def __str__(self) -> str:
-        return ", ".join(filter(None, (self.figure, self.order, f"size {self.size}")))
+        return f"{self.figure}, size {self.size}"
 
 
 Figures = dict[Case, list[float]]
@@ -71,6 +72,6 @@ def compare(own: Figures, reference: Figures, host_count: int) -> Iterator[Row]:
 def _limit(case: Case, host_count: int) -> float | None:
     if case.figure in NO_GROWTH:
         return NO_GROWTH[case.figure]
-    if host_count > 1 or case.size > 1 or (case.figure, case.order) == (Figure.MIGRATION, UpdateOrder.START_FIRST):
+    if host_count > 1 or case.size > 1:
         return None
     return AIMS.get(case.figure)

@@ -5,11 +5,9 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
 
-from ruamel.yaml import YAML
 from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.site.django_project import STACK, DjangoProject, django_project
 from tests.engines import restic
@@ -17,6 +15,7 @@ from tests.engines.git import commit
 from tests.engines.host import host_engine
 
 from bench.album.data import Data
+from bench.album.distance import far_from_hosts
 from bench.album.keys import create_repository
 from bench.album.visitors import VARIABLE
 from bench.lab import run, until
@@ -24,6 +23,8 @@ from bench.rest import LIMIT_S, await_rest
 from skep.installation.offsite import PASSWORD
 
 VOLUMES = 3
+BUILD_S = 20
+"""The time that the Dockerfile takes for each new source. It uses no CPU, so it can be subtracted."""
 COMPILE = "RUN python3 -m compileall -q -j0 /usr/lib/python3*"
 """pip leaves bytecode, but the base image has none. Without it, each start of Django takes seconds longer."""
 WORKER = """\
@@ -38,20 +39,12 @@ WORKER = """\
 """
 
 
-class UpdateOrder(StrEnum):
-    """Whether the old `web` stops before the new one starts. `skep add` leaves it stop-first."""
-
-    START_FIRST = "start-first"
-    STOP_FIRST = "stop-first"
-
-
 @dataclass
 class Site:
     """The album on hosts of its own."""
 
     name: str
     project: DjangoProject
-    order: UpdateOrder
 
     @property
     def laptop(self) -> Laptop:
@@ -64,26 +57,13 @@ class Site:
     def install(self) -> None:
         """Bring the hosts from Docker alone to the album's first release."""
         _extend_project(self.project)
-        self.project.move_in(has_samples=False)
+        self.project.move_in()
         self.set_variable(0)
-        self.write_order(self.order)
         create_repository(self.project.outside.bucket, self._password)
         self.laptop.install()
 
     def set_variable(self, value: int) -> None:
         self.laptop.skep("env", "set", STACK, f"{VARIABLE}={value}")
-
-    def write_order(self, order: UpdateOrder) -> None:
-        """Edit the stack's file for the next deploy."""
-        file = self.laptop.folder / "stacks" / STACK / "compose.yaml"
-        stack = YAML().load(file)
-        deploy = stack["services"]["web"]["deploy"]
-        if order is UpdateOrder.START_FIRST:
-            deploy.setdefault("update_config", {})["order"] = order.value
-        elif self.order is UpdateOrder.START_FIRST:
-            del deploy["update_config"]["order"]
-        YAML().dump(stack, file)
-        self.order = order
 
     def grow_to(self, size: int) -> None:
         """Add data, back it up, and let the first drill end."""
@@ -107,12 +87,12 @@ class Site:
 
 
 @contextmanager
-def bare_site(name: str, checkout: Path, host_count: int, order: UpdateOrder) -> Iterator[Site]:
+def bare_site(name: str, checkout: Path, host_count: int) -> Iterator[Site]:
     """A site whose hosts have no skep yet. They keep Docker's data on this machine's disk."""
     with host_engine() as engine, laptop(engine, disk_size="") as computer:
         use_checkout(computer, checkout)
-        with django_project(computer, host_count) as project, computer.explaining_failures():
-            yield Site(name, project, order)
+        with django_project(computer, host_count) as project, far_from_hosts(computer), computer.explaining_failures():
+            yield Site(name, project)
 
 
 def use_checkout(computer: Laptop, checkout: Path) -> None:
@@ -126,16 +106,12 @@ def use_checkout(computer: Laptop, checkout: Path) -> None:
 
 
 def _extend_project(project: DjangoProject) -> None:
-    """Give the project a worker, compiled libraries, and a variable that visitors can see.
-
-    It loses its sample of a password, because the `skep add` of 0.8.0 has no option for that.
-    """
+    """Give the project a worker, compiled libraries, a slow build, and a variable that visitors can see."""
     edits = (
         ("Dockerfile", "WORKDIR", f"{COMPILE}\nWORKDIR"),
+        ("Dockerfile", "USER", f"RUN sleep {BUILD_S}\nUSER"),
         ("compose.yaml", "\n  migrate:\n", f"\n{WORKER}  migrate:\n"),
         ("compose.yaml", "    SITE_URL:", f"    {VARIABLE}: ${{{VARIABLE}:-0}}\n    SITE_URL:"),
-        ("compose.yaml", ":-django-insecure-sample", ""),
-        (".env", "DB_PASSWORD=", f"SECRET_KEY={os.urandom(32).hex()}\nDB_PASSWORD="),
         ("album/urls.py", "str(RELEASE)", f"str(RELEASE) + ' ' + os.environ['{VARIABLE}']"),
     )
     for path, old, new in edits:

@@ -8,8 +8,9 @@ from dataclasses import dataclass, replace
 from tests.e2e.site.django_project import STACK
 from tests.e2e.site.installation import DOMAIN
 
+from bench.album.cpu import start_meter
 from bench.album.figures import Case, Figure, Figures
-from bench.album.installation import Site, UpdateOrder
+from bench.album.installation import BUILD_S, Site
 from bench.album.s3_requests import counting_requests
 from bench.album.timeline import Timeline
 from bench.album.visitors import Version, Visitors, content_of
@@ -21,11 +22,12 @@ DEPLOY = f"skep deploy {STACK} --yes"
 
 @dataclass(frozen=True)
 class Turn:
-    """The observations of one command."""
+    """The observations of one command. `cpu_s` counts until the hosts are at rest."""
 
     timeline: Timeline
     visitors: Visitors
     requests: Counter[str]
+    cpu_s: float
 
 
 class Tasks:
@@ -42,16 +44,13 @@ class Tasks:
         self._saved_uploads: list[str] = []
         """Uploads that the last backup must have. Empty if a deploy or a restore came after it."""
 
-    def set_order(self, order: UpdateOrder) -> None:
-        if order is not self.site.order:
-            self.site.write_order(order)
-            self._catch_up()
-
     def release(self) -> None:
-        self._record_answer(self._release(has_backup=True), Figure.RELEASE)
+        turn = self._release(has_backup=True)
+        self._record({Figure.RELEASE: self._until_answer_s(turn) - BUILD_S, Figure.RELEASE_CPU: turn.cpu_s}, turn)
 
     def migration(self) -> None:
-        self._record_answer(self._release(has_backup=False), Figure.MIGRATION)
+        turn = self._release(has_backup=False)
+        self._record({Figure.MIGRATION: self._until_answer_s(turn) - BUILD_S}, turn)
 
     def rollback(self) -> None:
         """Return to the release before the last one. The newer migration stays."""
@@ -59,7 +58,7 @@ class Tasks:
             self._release(has_backup=False)
         assert self._replaced is not None
         turn = self._deploy(f"skep rollback {STACK} --wait", self._replaced)
-        self._record_answer(turn, Figure.ROLLBACK, end=Figure.ROLLBACK_END)
+        self._record({Figure.ROLLBACK: self._until_answer_s(turn), Figure.ROLLBACK_END: turn.timeline.took_s}, turn)
 
     def variable(self) -> None:
         """Deploy a new value of a variable that the web service, the worker and the migration share."""
@@ -67,12 +66,13 @@ class Tasks:
             self._catch_up()
         self._newest = replace(self._newest, variable=self._newest.variable + 1)
         self.site.set_variable(self._newest.variable)
-        self._record_answer(self._deploy(DEPLOY, self._newest), Figure.VARIABLE)
+        turn = self._deploy(DEPLOY, self._newest)
+        self._record({Figure.VARIABLE: self._until_answer_s(turn)}, turn)
 
     def backup(self) -> None:
         turn = self._take_backup()
         figures = {
-            Figure.BACKUP: turn.timeline.ended_s - turn.timeline.began_s,
+            Figure.BACKUP: turn.timeline.took_s,
             Figure.BACKUP_REQUESTS: turn.requests.total(),
             Figure.BACKUP_JOBS: turn.timeline.job_count,
         }
@@ -101,9 +101,18 @@ class Tasks:
         self._record(figures, turn)
 
     def status(self) -> None:
+        self._time(Figure.STATUS, "skep status")
+
+    def install(self) -> None:
+        """Install a folder that is already live."""
+        if self._serving != self._newest:
+            self._catch_up()
+        self._time(Figure.INSTALL, "skep install --yes")
+
+    def _time(self, figure: Figure, command: str) -> None:
         timeline = Timeline(self.site.laptop)
-        timeline.run("skep status")
-        self._record({Figure.STATUS: timeline.ended_s - timeline.began_s})
+        timeline.run(command)
+        self._record({figure: timeline.took_s})
 
     def _release(self, *, has_backup: bool) -> Turn:
         """Commit and deploy a release that has a new migration."""
@@ -141,13 +150,13 @@ class Tasks:
         timeline = Timeline(laptop)
         visitors = Visitors(self.site.project.outside, DOMAIN)
         os.sync()
-        with timeline.following_hosts():
-            with visitors.visiting():
-                with counting_requests(laptop.network.engine) as requests:
-                    timeline.run(command)
-                visitors.await_answer(self._serving)
+        with timeline.following_hosts(), visitors.visiting():
+            meter = start_meter(laptop)
+            with counting_requests(laptop.network.engine) as requests:
+                timeline.run(command)
+            visitors.await_answer(self._serving)
             await_rest(laptop)
-        return Turn(timeline, visitors, requests)
+            return Turn(timeline, visitors, requests, meter.extra_s())
 
     def _check_album(self, visitors: Visitors, kept: Iterable[str], undone: Iterable[str] = ()) -> None:
         """The expected version runs on the newest schema, with the `kept` uploads and without the `undone` ones."""
@@ -164,16 +173,15 @@ class Tasks:
         if not holds:
             raise MeasurementError(f"{self.site.name}: expected {expected}")
 
-    def _record_answer(self, turn: Turn, answer: Figure, end: Figure | None = None) -> None:
-        """Record the time until the new version has answered, and perhaps that until the command has ended."""
-        timeline, answer_s = turn.timeline, turn.visitors.first_answer_s(self._serving)
-        timeline.add(answer_s, "visitor", "first answer of the new version")
-        ends = {end: timeline.ended_s - timeline.began_s} if end else {}
-        self._record({answer: answer_s - timeline.began_s, **ends}, turn, self.site.order)
+    def _until_answer_s(self, turn: Turn) -> float:
+        """The time from the command's start until the new version has answered."""
+        answer_s = turn.visitors.first_answer_s(self._serving)
+        turn.timeline.add(answer_s, "visitor", "first answer of the new version")
+        return answer_s - turn.timeline.began_s
 
-    def _record(self, figures: dict[Figure, float], turn: Turn | None = None, order: UpdateOrder | None = None) -> None:
+    def _record(self, figures: dict[Figure, float], turn: Turn | None = None) -> None:
         for figure, value in figures.items():
-            case = Case(figure, self.site.data.size, order)
+            case = Case(figure, self.site.data.size)
             self.figures[case].append(value)
             print(f"{self.site.name}: {case}: {value:.4g}", flush=True)
         if turn and self._prints_timeline:

@@ -34,6 +34,10 @@ class Timeline:
     _containers_started_s: dict[str, float] = field(default_factory=dict)
 
     @property
+    def took_s(self) -> float:
+        return self.ended_s - self.began_s
+
+    @property
     def job_count(self) -> int:
         """The number of Swarm jobs that skep has created while the command ran, apart from those of retention."""
         return sum(self.began_s <= time_s <= self.ended_s for time_s in self._jobs_created_s.values())

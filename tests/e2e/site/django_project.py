@@ -62,13 +62,13 @@ class DjangoProject:
         file.write_text(file.read_text().replace("./media:/app/media", f"./media:/app/media, {mount}"))
         commit(self.source, "Add a volume")
 
-    def move_in(self, *flags: str, has_samples: bool = True) -> str:
+    def move_in(self, *flags: str) -> str:
         """Write an installation's folder that is ready for `skep install`. Returns all output of `skep add`."""
         laptop = self.laptop
         logins = [f"admin@{host.address}" for host in laptop.hosts]
         options = ("--https", "ops@example.test", "--backup", f"s3:{S3_URL}/backups")
         laptop.skep("init", laptop.folder_name, *logins, *options, text=f"{S3_USER}\n{S3_KEY}\n")
-        answers = ("--domain", DOMAIN, "--mount", "album=code", *(("--samples", "replace") if has_samples else ()))
+        answers = ("--domain", DOMAIN, "--mount", "album=code", "--samples", "replace")
         added = laptop.call("skep", "add", STACK, str(self.source), *answers, *flags)
         assert added.returncode == 0, added
         laptop.skep("env", "import", STACK, "-", text=f"SITE_URL=https://{DOMAIN}\nSECRET_KEY={SECRET_PREFIX}signing\n")
