@@ -99,7 +99,9 @@ def test_a_wait_reports_only_the_kind_that_it_names(
     assert all(front.sets.read_only_the_store)
 
 
-def test_a_wait_passes_over_a_head_start(shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_wait_passes_over_a_backup_that_has_awaited_a_deploy(
+    shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch
+) -> None:
     kept = {"t1": replace(BACKED_UP, state=TransferState.SKIPPED, awaits_deploy=True), "t2": BACKED_UP}
 
     async def get(stack: str, id: str, wait_s: float = 0) -> StackTransfer:

@@ -146,8 +146,11 @@ def encoded() -> dict[str, list[str]]:
     }
 
 
-RETIRED = re.compile(r"source.*\.(dropped|added|uses)\[\]\.node")
+RETIRED = re.compile(r"source.*\.(dropped|added|uses)\[\]\.node|.*\.(uploaded_s|claimed_by)|.*\.request\.awaits_deploy")
 """The stored fields that nothing reads. Each must have a default in the last release, whose server may lead again."""
+
+RETIRED_IN_API = frozenset({"uploadedSeconds", "claimedBy"})
+"""The fields of responses whose removal the changelog names."""
 
 
 def unread(path: str, value: bytes) -> list[str]:
@@ -168,7 +171,8 @@ def listed(snapshots: list[Any]) -> Any:
 def lost(before: Any, after: Any, path: str) -> list[str]:
     """The paths of values that `after` lacks or has changed. It may have more fields."""
     if isinstance(before, dict) and isinstance(after, dict):
-        return [one for name, value in before.items() for one in lost(value, after.get(name, ...), f"{path}.{name}")]
+        names = (name for name in before if name not in RETIRED_IN_API)
+        return [one for name in names for one in lost(before[name], after.get(name, ...), f"{path}.{name}")]
     if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         return [one for pair in zip(before, after, strict=True) for one in lost(*pair, f"{path}[]")]
     return [] if before == after else [path]

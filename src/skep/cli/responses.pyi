@@ -252,7 +252,7 @@ class DeployView(TypedDict):
     """The newest deploy of a stack. Services go by their names in the stack file.
 
     `backupId` names the backup that this deploy has taken first, which took `backupSeconds`, or is empty.
-    `dumpsOnly`: that backup has no files, or none that count yet. `isSealing`: they count once its seal is written.
+    `dumpsOnly`: that backup has no files.
     `serving`: the services that are still watched, and whose domains have answered since their rollout.
     `restored`: the failed services whose old containers were never replaced, and that have their previous specs again.
     After a failure, `cannotUndo` says why skep has not rolled it back, and `backupNote` names the backup to return to.
@@ -262,7 +262,6 @@ class DeployView(TypedDict):
     backupId: str
     backupSeconds: float
     dumpsOnly: bool
-    isSealing: bool
     serving: list[str]
     restored: list[str]
     cannotUndo: str
@@ -1852,8 +1851,7 @@ class StackTransfer(TypedDict):
     restore from such dumps. `selected` are the services to which a restore is limited.
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
-    `uploadedSeconds` is set once a release may go on beside the seal of its backup, whose parts are then all uploaded.
-    `awaitsDeploy` marks a backup that has begun during a build. `claimedBy` names the deploy that has then taken it.
+    `awaitsDeploy` marks a backup that skep 0.9.0 has begun during a build, in vain. It ends as skipped.
     The other fields are those of a volume's transfer."""
 
     id: str
@@ -1894,9 +1892,7 @@ class StackTransfer(TypedDict):
     isFrequent: bool
     cause: Cause | None
     unsaved: list[str]
-    uploadedSeconds: float
     awaitsDeploy: bool
-    claimedBy: str
 
 StackTransferKind: TypeAlias = Literal["backup", "restore", "drill"]
 

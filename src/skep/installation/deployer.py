@@ -28,13 +28,11 @@ class ReleasePlan:
 
     describe: asks the leader for the further lines of the plan. It blocks, refuses nothing, and may run on any thread.
     require_deployable: raises a SkepError if `describe` has found that no deploy of the command can succeed.
-    announce_builds: lets the leader begin the backups that the builds' deploys will need. It blocks, and never fails.
     """
 
     preview: Preview
     describe: Callable[[], Sections]
     require_deployable: Callable[[], None] = lambda: None
-    announce_builds: Callable[[], None] = lambda: None
 
 
 class Release(Protocol):
@@ -104,8 +102,6 @@ class Deployer:
                 if has_work:
                     self.console.confirm()
                 preview.write_records()
-                if builds.builder:
-                    plan.announce_builds()
                 has_built = bool(builds.builder) and await self.builder.build(visit.hosts[builds.builder])
             has_changes = has_built or preview.content_differs
             if has_changes and is_guarded:  # a needless stamp would outdate all other copies
@@ -117,12 +113,8 @@ class Deployer:
     async def _build_beside(self, plan: ReleasePlan, show: Callable[[Sections], None], host: Host) -> bool:
         """Like `Builder.build`, and `show` the plan as soon as it is described. An error of the plan ends the build."""
 
-        def describe() -> Sections:
-            plan.announce_builds()
-            return plan.describe()
-
         async def show_plan() -> None:
-            sections = await _in_background(describe)
+            sections = await _in_background(plan.describe)
             self.console.end_progress(())
             show(sections)
 

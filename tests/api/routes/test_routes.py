@@ -459,7 +459,6 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         *(f"/v1/stacks/{{name}}/{kind}{plan}" for kind in ("backup", "restore", "drill") for plan in ("", "/plan")),
         *(f"/v1/stacks/{{name}}/rescue{plan}" for plan in ("", "/plan")),
         *(f"/v1/stacks/{{name}}/{rest}" for rest in ("backups", "transfers/{transfer}", "transfers/{transfer}/cancel")),
-        "/v1/stacks/{name}/backup/ahead",
         "/v1/installation/encryption",
         "/v1/apply",
         "/v1/plan",

@@ -98,7 +98,7 @@ def test_a_routine_backup_measures_in_its_own_jobs_and_restores(swarm: Swarm) ->
 
 
 @pytest.mark.slow
-def test_a_seal_that_fails_after_a_crash_holds_no_release_and_is_repeated(swarm: Swarm) -> None:
+def test_a_seal_that_fails_after_a_crash_holds_the_release_until_a_retry(swarm: Swarm) -> None:
     stack, skep = swarm.recipe("news"), swarm.skep
     stack.objects["x-skep"]["backup"] |= {"before_release": "auto", "while": "running"}
     stack.objects["volumes"]["uploads"] = {}
@@ -126,16 +126,15 @@ def test_a_seal_that_fails_after_a_crash_holds_no_release_and_is_repeated(swarm:
         skep.run("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, "news")
         crashed.result()
     skep.start()
-    eventually(lambda: swarm.sql("news", "select * from orders").strip(), "1")
-    eventually(lambda: any(re.fullmatch(r"skep-seal-\w+-\d+-\d+", name) for name in swarm.world.services()), True)
-    swarm.exec("news_web", "rm", "/uploads/photo")
-    told = skep.run("stack", "rollback", "news", *WAIT)
-    [set_id] = re.findall(r"the data was not rolled back.*`skep stack restore news db --at (\w+) --wait`", told)
-    assert set_id not in skep.run("stack", "describe", "news").replace(f"db --at {set_id}", "")
+    eventually(lambda: "skep stack retry news" in skep.run("stack", "describe", "news"), True)
+    assert swarm.sql("news", "select * from orders").strip() == "1|fragile"
 
     (folder / "hidden-keys").replace(folder / "keys")
-    command = f"stack restore news --at {set_id} --wait"
-    eventually(lambda: command in skep.run("stack", "describe", "news"), True)
+    skep.run("stack", "retry", "news", *WAIT)
+    assert swarm.sql("news", "select * from orders").strip() == "1"
+    swarm.exec("news_web", "rm", "/uploads/photo")
+    told = skep.run("stack", "rollback", "news", *WAIT)
+    [command] = re.findall(r"the data was not rolled back.*`skep (stack restore news --at \w+ --wait)`", told)
     skep.run(*command.split(), "--yes", *WAIT)
     assert swarm.sql("news", "select * from orders").strip() == "1|fragile"
     assert swarm.exec("news_web", "ls", "/uploads").strip() == "photo"

@@ -66,7 +66,7 @@ async def test_the_set_precedes_jobs_prunes_and_new_secrets(app: Application) ->
     app.db["x-skep"]["dump"] = "newer-dump"
     assert (await app.send(prune=True)).backs_up
     seen = set[str]()
-    while not any(backup.is_sealing for backup in backups(app)):
+    while not any(backup.is_complete for backup in backups(app)):
         listed = app.swarm.services.listed()
         seen |= {str(service.spec) for service in listed}
         assert {s.name for s in listed if s.name.startswith("shop")} == {"shop_db", "shop_web", "shop_old"}

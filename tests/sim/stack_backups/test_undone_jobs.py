@@ -336,7 +336,7 @@ async def test_only_a_release_reruns_and_only_an_awaited_job(app: Application) -
     app.web["depends_on"] = waits
     app.policy["before_release"] = True
     assert (await app.send()).backs_up
-    while not any(backup.is_sealing for backup in app.core.sets.records.of("shop").transfers):
+    while not any(one.release and one.is_complete for one in app.core.sets.records.of("shop").transfers[:1]):
         assert not any(task.live for task in app.swarm.services.named(JOB).tasks)
         await app.sim.clock.sleep(0.2)
     await app.sim.clock.sleep(30)

@@ -132,15 +132,7 @@ def sets_router(transfers: StackTransfers) -> APIRouter:
         """Stop a transfer. It stays `running` until it has cleaned up."""
         return await transfers.cancel(name, who(request), body.why if body else "", transfer_id(transfer))
 
-    _add_head_start(router, transfers)
     return router
-
-
-def _add_head_start(router: APIRouter, transfers: StackTransfers) -> None:
-    @router.post("/{name}/backup/ahead", operation_id="start_stack_backup_ahead")
-    async def start_ahead(name: str, request: Request) -> bool:
-        """Announce a deploy of new images. Its dumps may begin at once, and are dropped unless it follows in 5 s."""
-        return await transfers.start_ahead(name, who(request))
 
 
 def _add_start(router: APIRouter, transfers: StackTransfers, body_type: Any) -> None:

@@ -153,7 +153,7 @@ def _newest_id(client: Client, name: str, kind: str) -> str:
     found = [transfer for transfer in stored["transfers"] if transfer["kind"] == kind]
     if not found:
         raise CommandError(f"stack {name} has no running or recent {kind}: see `skep stack backups {name}`")
-    # A frequent backup would hide a failure, and a head start without its deploy any result.
+    # A frequent backup would hide a failure, and one that has awaited a deploy any result.
     found = [one for one in found if not (one.get("isFrequent") or one.get("awaitsDeploy"))] or found
     newest = next((transfer for transfer in found if transfer["state"] == "running"), found[0])
     if newest["state"] != "running":

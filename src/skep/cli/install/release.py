@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from http import HTTPStatus
@@ -112,14 +111,7 @@ class ApiRelease:
             content_differs=pending.has_work or bool(self._expired), stacks=pending.due, files=files_of(self.stacks)
         )
         describe = partial(self._describe, pending, self.stacks, warnings)
-        return ReleasePlan(self.exchange.completed(preview), describe, self._require_deployable, self._announce_builds)
-
-    def _announce_builds(self) -> None:
-        """Give a head start to the backup of the stack that is deployed first. A failure only costs that time."""
-        outdated = (stack for stack in self.chosen if any(map(self.options.is_outdated, stack.stack.builds)))
-        if not self.options.no_backup and (first := next(outdated, None)) and first.as_admitted.contents.backup:
-            with suppress(CommandError):
-                self._client.post(f"{path_of('stack', first.spec.name)}/backup/ahead")
+        return ReleasePlan(self.exchange.completed(preview), describe, self._require_deployable)
 
     def _describe(self, pending: PendingPlan, stacks: Sequence[FolderStack], warnings: Sequence[str]) -> Sections:
         """Finish the plan of these stacks. `self.stacks` may get new builds meanwhile."""

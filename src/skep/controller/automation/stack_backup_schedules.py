@@ -11,7 +11,7 @@ from skep.controller.volume_backups.policies import Policies
 from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRequest
 from skep.model.volume_backups.transfers import TransferState
 from skep.planner.schedules import PassOver, Rewind, Start, Step
-from skep.planner.stack_backups.due_times import block_of, schedule_name, schedules_of, serves, turn_s
+from skep.planner.stack_backups.due_times import block_of, schedule_name, schedules_of, turn_s
 from skep.planner.volume_backups.members import CoveredStack
 from skep.ports import Clock
 from skep.store.documents import STACK_SCHEDULES_PATH
@@ -83,6 +83,6 @@ class SetSchedules(Schedules):
         async with self._starting[request.stack]:
             if not block_of(self._records.of(request.stack), request.kind):
                 transfer = await self._transfers.start(request)
-                if serves(transfer, request.kind):
+                if transfer.kind is request.kind:
                     return
             self._wake(schedule_name(request.stack, request.kind))

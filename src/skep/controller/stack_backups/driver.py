@@ -297,8 +297,6 @@ class StackTransferDriver:
                 self._cluster_volumes.clusters.announce(before.cluster)  # wake waiting deploys and machine groups
         elif after and after.transfer.step is not before.step:
             log.info("stack transfer", stack=before.stack, kind=before.kind.value, step=after.transfer.step.value)
-            if after.transfer.uploaded_s != before.uploaded_s:
-                self._cluster_volumes.clusters.announce(before.cluster)  # wake the deploy that waits for the parts
 
     async def _replan(self, stored: StoredStackTransfer, observed: StackObservation) -> None:
         """Plan a queued backup again, because its stack has changed. It passes the same checks, or else fails."""

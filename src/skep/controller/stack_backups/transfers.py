@@ -8,12 +8,11 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from skep.controller.stack_backups.plans import Planned, StackTransferPlanner
 from skep.controller.state.events import EventLog
 from skep.controller.state.revisions import attribution
-from skep.controller.state.stack_history import current_deploy, is_deploy_open, policy_of
+from skep.controller.state.stack_history import current_deploy, is_deploy_open
 from skep.controller.volume_backups.job_work import POLL_MIN_S
 from skep.model import suggest
 from skep.model.errors import NotFoundError, RefusedError, StopNeededError, UnavailableError
@@ -34,13 +33,11 @@ from skep.model.stack_backups.stack_transfers import (
     StoredStackTransfers,
 )
 from skep.model.volume_backups.transfers import StoredTransfer, TransferState
-from skep.planner.stack_backups import dumps_only, frequent, head_starts, plans, records, selection, steps
+from skep.planner.stack_backups import dumps_only, frequent, plans, records, selection, steps
 from skep.planner.stack_backups.choice import dumps_of, sets_of
-from skep.planner.stack_backups.due_times import serves
 from skep.planner.stack_backups.observation import StackObservation
 from skep.planner.stack_backups.reports import event_of
 from skep.planner.stack_backups.steps import BACKUP, DRILL
-from skep.planner.stacks.before_release import backup_request, may_back_up_ahead
 from skep.planner.stacks.deploy import OPEN, Gated
 from skep.planner.volume_backups import freezes
 from skep.planner.volume_backups.plans import busy_refusal, new_id, repository_for
@@ -199,29 +196,6 @@ class StackTransfers:
                 raise
             return await self._refuse_due_time(request, observed, error)
 
-    async def start_ahead(self, stack: str, who: str) -> bool:
-        """Give the next deploy's backup a head start. False if it gets none: that deploy then reports any refusal."""
-        document = await self._planner.document(stack)
-        policy = policy_of(document) if document else None
-        if not (document and policy and may_back_up_ahead(policy, document.history)):
-            return False
-        record = self.records.of(stack)
-        is_idle = not (document.paused or document.stopped or record.active)
-        if is_idle and plans.is_worth_a_head_start(record.last_good, policy.to):
-            request = backup_request(stack, document.generation + 1, who, policy, has_dumps=True)
-            with suppress(RefusedError, NotFoundError):
-                return (await self.start(replace(request, awaits_deploy=True))).is_active
-        return False
-
-    async def claim(self, head_start: StackTransfer, request: StackTransferRequest, deploy_id: str) -> bool:
-        """Make a head start the backup that a deploy requests. Returns False if it cannot be that."""
-        claimed = partial(head_starts.claimed, request=request, deploy_id=deploy_id, now_s=self._clock.wall_s())
-        stored = await self.records.change_transfer(head_start, claimed)
-        if stored is None or stored.transfer.awaits_deploy:
-            return False
-        await self._announce(stored.transfer)
-        return True
-
     async def _plan_and_add(
         self, request: StackTransferRequest, observed: StackObservation, known_set: BackupSet | None = None
     ) -> StackTransfer:
@@ -242,7 +216,7 @@ class StackTransfers:
         A backup that is refused only for its files saves its dumps before it fails.
         """
         active = self.records.of(request.stack).active_ordinary
-        if active and not serves(active, request.kind):
+        if active and active.kind is not request.kind:
             return active
         if why := self._why_skipped(request, observed, error):
             return await self._record_unstarted(request, TransferState.SKIPPED, why)

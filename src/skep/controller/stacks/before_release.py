@@ -13,7 +13,7 @@ from skep.controller.builds.builds import Builds
 from skep.controller.loop.reconciler import AUTHOR
 from skep.controller.stack_backups.transfers import StackTransfers
 from skep.controller.stacks.requests import StackRequests
-from skep.controller.state.stack_history import current_deploy, policy_of, stack_of, successful
+from skep.controller.state.stack_history import current_deploy, policy_of
 from skep.controller.state.volume_transfers import TransferRecords
 from skep.controller.volume_backups.policies import Policies
 from skep.model.backup_policy import AUTO
@@ -26,7 +26,6 @@ from skep.planner.stacks.before_release import (
     backup_for,
     backup_request,
     is_outlasted,
-    lets_release_go_on,
     may_back_up_early,
     release_id,
     way_past,
@@ -129,7 +128,7 @@ class ReleaseBackups:
         The backup for a deploy that was replaced would save the data in the middle of this one.
         """
         active = self.transfers.records.of(document.key.name).active
-        if active and active.release and not active.is_sealing:
+        if active and active.release:
             await self._cancel(active, f"generation {document.generation} needs no backup")
 
     async def _cancel(self, backup: StackTransfer, why: str) -> None:
@@ -137,7 +136,7 @@ class ReleaseBackups:
             await self.transfers.cancel(backup.stack, AUTHOR, why, backup.id)
 
     async def _back_up(self, document: SpecDocument, failed: Deploy | None) -> Gated:
-        """Start or follow the deploy's backup. Once its parts are uploaded, store the set and open the gate.
+        """Start or follow the deploy's backup. Once it is sealed, store the set and open the gate.
 
         `failed` is the release that this deploy fixes, if any.
         """
@@ -148,7 +147,7 @@ class ReleaseBackups:
                 return await self._ask_for_stop(document, str(error))
         if transfer.state is TransferState.SKIPPED:
             return Gated(_SKIPPING)  # the next call opens the gate
-        if lets_release_go_on(transfer):
+        if transfer.state is TransferState.SUCCEEDED:
             await self._store(document, with_backup(current_deploy(document), transfer, failed))
             return OPEN
         if transfer.is_active:
@@ -159,8 +158,6 @@ class ReleaseBackups:
         """Start the backup. Raises StopNeededError if it has no dump, and may not make the stop that its files need."""
         stack = document.key.name
         request = await self._request(document, follows_failure=follows_failure)
-        if await self._claim_head_start(document, request):
-            return Gated(_BACKING_UP)
         if waiting := await self._wait_for_other(stack):
             if request.must_be_quick:
                 await self.transfers.limit_wait(request, follows_failure=follows_failure)
@@ -184,18 +181,6 @@ class ReleaseBackups:
         )
         request = replace(request, id=f"{release_id(revision)}{int(self.clock.wall_s()):x}")
         return replace(request, without_files=AFTER_FAILURE) if follows_failure and request.must_be_quick else request
-
-    async def _claim_head_start(self, document: SpecDocument, request: StackTransferRequest) -> bool:
-        """Take over the backup that has begun during the deploy's build. One that does not suit it is cancelled."""
-        active = self.transfers.records.of(request.stack).active
-        if active is None or not active.awaits_deploy:
-            return False
-        policy = policy_of(document)
-        has_same_policy = any(stack_of(last.spec).contents.backup == policy for last in successful(document)[:1])
-        if has_same_policy and await self.transfers.claim(active, request, release_id(document.history[0])):
-            return True
-        await self._cancel(active, f"generation {document.generation} needs another backup")
-        return False
 
     async def _wait_for_other(self, stack: str) -> str:
         """Describe the wait for another transfer of the stack's data, if there is one."""

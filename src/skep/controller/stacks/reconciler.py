@@ -33,7 +33,6 @@ from skep.controller.state.stack_history import (
     current_deploy,
     differs,
     good_releases,
-    policy_of,
     resolves_tags,
     stack_of,
 )
@@ -51,7 +50,7 @@ from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.unsaved import Fill
 from skep.model.views.views import KeyView
-from skep.planner.stacks.before_release import saved_note, settles_data, with_sealed_sets
+from skep.planner.stacks.before_release import saved_note, settles_data
 from skep.planner.stacks.deploy import (
     DEPLOY_FAILED,
     OPEN,
@@ -235,7 +234,7 @@ class StackReconciler:
         check = await self._check_cluster(document, record, cohort)
         document = await self._check_rollback(document, check)
         record = await self._with_cluster(document, record, check)
-        document = await self._clear_data_note(await self._note_seals(document))
+        document = await self._clear_data_note(document)
         document = await self._pass_gates(document, record, check)
         document = await self._choose_reruns(document)
         facts = await self._facts(document, record, check.cluster, check.facts)
@@ -344,15 +343,6 @@ class StackReconciler:
             check.facts = replace(check.facts, refusal=f"cannot roll back to generation {deploy.restores}: {faults}")
             return document
         return await self._catalog.set_deploy(document, replace(deploy, unchecked=False), self._records.term)
-
-    async def _note_seals(self, document: SpecDocument) -> SpecDocument:
-        """Store that the backups of releases have been sealed."""
-        if not any(revision.deploy and revision.deploy.set_services for revision in document.history):
-            return document
-        history = with_sealed_sets(document.history, self._workloads.transfers(document.key.name), policy_of(document))
-        if history == document.history:
-            return document
-        return await self._catalog.set_history(document, history, self._records.term)
 
     async def _clear_data_note(self, document: SpecDocument) -> SpecDocument:
         """Drop a rollback's note about its data, once a user has answered it with a restore or a backup."""

@@ -86,7 +86,9 @@ from skep.planner.stacks.before_release import (
     backup_scope,
     changed_services,
     failed_release,
+    has_only_new_variables,
     kept_note,
+    repeat_note,
     stop_warning,
     unsaved_note,
     way_past,
@@ -458,6 +460,8 @@ class StackRequests:
             return False, Remark(note) if note else None
         if not (policy and policy.before_release and changed):
             return False, None
+        if await self._only_repeats(survey, services, changed):
+            return False, repeat_note(changed)
         return await self._release_plan(survey, policy, changed, options)
 
     async def _release_plan(
@@ -529,6 +533,27 @@ class StackRequests:
         changed = changed_services(services, survey.workloads, own, survey.spec.contents.awaited)
         return sorted({*changed, *unknown, *reruns})
 
+    async def _only_repeats(
+        self, survey: StackSurvey, services: Sequence[ServicePlanView], changed: Sequence[str]
+    ) -> bool:
+        """Whether `auto` spares the backup: all that is `changed` are jobs that have done their work on this data."""
+        policy = survey.spec.contents.backup
+        if policy is None or policy.before_release != AUTO or survey.unreachable:
+            return False
+        plans = {plan.name: plan for plan in services}
+        wanted = {spec.name: spec for spec in survey.workloads}
+        stored = {spec.name: spec for spec in survey.stored_workloads() if survey.own_workload(spec.name)}
+        undone = await self.undone_jobs.of(survey.spec.name)
+        for name in changed:
+            if name in undone or name not in stored or name not in wanted:
+                return False
+            document = survey.stored[name]
+            record = await self.services.observations.record(document.key)
+            has_completed = bool(record.ledger.completed) and record.settled >= document.generation
+            if not (has_completed and has_only_new_variables(plans[name], wanted[name], stored[name])):
+                return False
+        return True
+
     async def _backup_scope(self, survey: StackSurvey, *, can_freeze: bool = True) -> BackupScope:
         """Work out what a set before this release would hold and stop.
 
@@ -567,7 +592,8 @@ class StackRequests:
         images = self._images(PLAIN)
         survey = await self.survey_of_deploy(document)
         services = await replace(self.services, images=images).plan(survey, resolve=resolves_tags(document))
-        return bool(await self._at_risk(survey, services, images))
+        changed = await self._at_risk(survey, services, images)
+        return bool(changed) and not await self._only_repeats(survey, services, changed)
 
     async def survey_of_deploy(self, document: SpecDocument) -> StackSurvey:
         """Survey the stored deploy, which has not begun. Raises NotReadyError if its cluster is unreachable."""

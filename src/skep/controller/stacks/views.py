@@ -70,8 +70,8 @@ def deploy_view(document: SpecDocument, facts: StackFacts, record: StackTransfer
     set_id = (deploy.later_set_id or deploy.set_id) if deploy.backup_due else ""
     backups = (transfer for transfer in record.transfers if transfer.release and transfer.set_id == set_id)
     if set_id and (backup := next(backups, None)):
-        view = replace(view, backup_id=set_id, backup_s=backup.saved_s - backup.created_s)
-        view = replace(view, dumps_only=not backup.is_complete, is_sealing=backup.is_sealing)
+        view = replace(view, backup_id=set_id, backup_s=backup.ended_s - backup.created_s)
+        view = replace(view, dumps_only=not backup.is_complete)
     return view
 
 

@@ -380,11 +380,7 @@ class SpecCatalog:
 
     async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
         """Update the deploy of the newest revision. Raises like `undo`."""
-        return await self.set_history(before, (replace(before.history[0], deploy=deploy), *before.history[1:]), term)
-
-    async def set_history(self, before: SpecDocument, history: tuple[Revision, ...], term: int) -> SpecDocument:
-        """Update the deploys of any revisions. Raises like `undo`."""
-        after = replace(before, history=history)
+        after = replace(before, history=(replace(before.history[0], deploy=deploy), *before.history[1:]))
         async with self._lock(before.key):
             await self._replace(before, after, term)
         return after

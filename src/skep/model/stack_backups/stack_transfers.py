@@ -91,7 +91,7 @@ class StackTransferRequest:
     prefers_freeze: a backup freezes the writers of the volumes that have `while: stopped`.
     may_stop: a backup stops the writers that it cannot freeze. Otherwise it then saves only its dumps.
     without_files: why a backup saves only its dumps, if that is known beforehand. A scheduled one then fails with this.
-    gives_way, is_frequent, awaits_deploy: as in `StackTransfer`.
+    gives_way, is_frequent: as in `StackTransfer`.
     due_s: the wall time of the schedule that it serves, or 0 if a user asks for it.
     id: chosen by the caller, so that a repeated request returns its first transfer.
     source_stack: a restore reads the sets of this other stack.
@@ -125,7 +125,6 @@ class StackTransferRequest:
     is_frequent: bool = False
     needs_files: bool = False
     prefers_freeze: bool = False
-    awaits_deploy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,8 +165,7 @@ class StackTransfer:
     restore from such dumps. `selected` are the services to which a restore is limited.
     `isFrequent` marks a backup that the policy's `every` has started. It gives way too.
     `unsaved` are the host folders that a backup lacks, although no service lists them as `unsaved`.
-    `uploadedSeconds` is set once a release may go on beside the seal of its backup, whose parts are then all uploaded.
-    `awaitsDeploy` marks a backup that has begun during a build. `claimedBy` names the deploy that has then taken it.
+    `awaitsDeploy` marks a backup that skep 0.9.0 has begun during a build, in vain. It ends as skipped.
     The other fields are those of a volume's transfer.
     """
 
@@ -209,23 +207,11 @@ class StackTransfer:
     is_frequent: bool = False
     cause: Cause | None = None
     unsaved: tuple[str, ...] = ()
-    uploaded_s: float = 0.0
     awaits_deploy: bool = False
-    claimed_by: str = ""
 
     @property
     def is_active(self) -> bool:
         return self.state is TransferState.RUNNING
-
-    @property
-    def is_sealing(self) -> bool:
-        """Whether it is a backup that no longer holds its release, and whose files do not count yet."""
-        return self.is_active and bool(self.uploaded_s)
-
-    @property
-    def saved_s(self) -> float:
-        """The time from which a good backup lets its release go on."""
-        return self.uploaded_s or self.ended_s
 
     @property
     def is_combined(self) -> bool:
@@ -355,7 +341,7 @@ class StackTransferRecord:
 
     @property
     def ordinary(self) -> tuple[StackTransfer, ...]:
-        """The transfers without the frequent backups, and without the head starts that no deploy has taken."""
+        """The transfers without the frequent backups, and without the ended ones that have awaited a deploy."""
         return tuple(one for one in self.transfers if not one.is_frequent and (one.is_active or not one.awaits_deploy))
 
     @property

@@ -67,7 +67,7 @@ class DeployView:
     """The newest deploy of a stack. Services go by their names in the stack file.
 
     `backupId` names the backup that this deploy has taken first, which took `backupSeconds`, or is empty.
-    `dumpsOnly`: that backup has no files, or none that count yet. `isSealing`: they count once its seal is written.
+    `dumpsOnly`: that backup has no files.
     `serving`: the services that are still watched, and whose domains have answered since their rollout.
     `restored`: the failed services whose old containers were never replaced, and that have their previous specs again.
     After a failure, `cannotUndo` says why skep has not rolled it back, and `backupNote` names the backup to return to.
@@ -78,7 +78,6 @@ class DeployView:
     backup_id: str = ""
     backup_s: float = 0.0
     dumps_only: bool = False
-    is_sealing: bool = False
     serving: tuple[str, ...] = ()
     restored: tuple[str, ...] = ()
     cannot_undo: str = ""

@@ -12,7 +12,7 @@ Read `graphs.py` first, for the steps of each kind, and then `steps.py`, the sta
 - Planning: `observation.py` is the input, `choice.py` picks the set, and `plans.py` adds parts, nodes and notes.
   `newest.py` adds the newer dumps to it, after the loss of hosts, and `lost_hosts.py` does so for a request.
   `other_stacks.py` fits a set to another stack than its own, and `selection.py` to some of its services.
-  `dumps_only.py` says when a backup does without the files, and `head_starts.py` when it begins during a build.
+  `dumps_only.py` says when a backup does without the files.
 - Jobs: `app_requests.py` builds the dumps, copies, loads and verifications, and `app_outcomes.py` judges their ends.
   `recipes.py` has skep's own commands for `x-skep.database`.
 - Defaults: `usual_policy.py` implies a missing policy or schedule, and `serving.py` finds a repository's own stack.

@@ -8,7 +8,7 @@ A drill needs a backup to read. So its schedule begins with the first good backu
 """
 
 from skep.model.runs.schedules import ScheduleStart
-from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRecord
+from skep.model.stack_backups.stack_transfers import StackTransferKind, StackTransferRecord
 from skep.model.volume_backups.transfers import TransferState
 from skep.planner.volume_backups.members import CoveredStack
 
@@ -35,12 +35,7 @@ def schedules_of(covered: CoveredStack, record: StackTransferRecord) -> dict[Sta
 def block_of(record: StackTransferRecord, kind: StackTransferKind) -> str:
     """Why a due time must wait, or "". It waits for a transfer of another kind; one of its own makes it needless."""
     active = record.active_ordinary
-    return f"the {active.kind} of stack {record.stack} was running" if active and not serves(active, kind) else ""
-
-
-def serves(transfer: StackTransfer, kind: StackTransferKind) -> bool:
-    """Whether a transfer stands in for a due time of this kind. A head start may yet end without saving anything."""
-    return transfer.kind is kind and not transfer.awaits_deploy
+    return f"the {active.kind} of stack {record.stack} was running" if active and active.kind is not kind else ""
 
 
 def turn_s(record: StackTransferRecord, kind: StackTransferKind, now_s: float) -> float:

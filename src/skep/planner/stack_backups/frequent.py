@@ -95,9 +95,7 @@ def last_ordinary_good(record: StackTransferRecord) -> StackTransfer | None:
 
 
 def is_worth_an_event(transfer: StackTransfer, record: StackTransferRecord) -> bool:
-    """False for a head start, and for a frequent backup unless it was cancelled, or is the first in a row to fail."""
-    if transfer.awaits_deploy:
-        return False
+    """False for a frequent backup, unless it was cancelled, or is the first in a row to fail."""
     if not transfer.is_frequent or transfer.state is TransferState.CANCELLED:
         return True
     earlier = (other.state for other in record.transfers if other.is_frequent and other.id != transfer.id)

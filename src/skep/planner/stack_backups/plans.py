@@ -74,7 +74,6 @@ def bare_transfer(request: StackTransferRequest, cluster: str, repository: str, 
         due_s=request.due_s,
         gives_way=request.gives_way,
         is_frequent=request.is_frequent,
-        awaits_deploy=request.awaits_deploy,
         created_s=now_s,
         source_stack=request.source_stack,
         selected=request.selected,
@@ -214,12 +213,6 @@ def items_to_back_up(observed: StackObservation, *, prefers_freeze: bool = False
         )
         for member in observed.members_to_save
     ]
-
-
-def is_worth_a_head_start(last_good: StackTransfer | None, repository: str) -> bool:
-    """Whether the last set has dumps, and shows that taking them in vain costs little."""
-    parts = last_good.parts if last_good and last_good.repository == repository else ()
-    return 0 < sum(part.size_bytes or 0 for part in parts if part.service) <= SMALL_DUMPS_BYTES
 
 
 def may_overlap(items: Sequence[TransferItem], last_good: StackTransfer | None, repository: str) -> bool:

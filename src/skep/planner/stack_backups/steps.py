@@ -31,7 +31,7 @@ from skep.model.stack_backups.stack_transfers import (
     StoredStep,
 )
 from skep.model.volume_backups.transfers import StoredTransfer, TransferItem, TransferState, TransferStep
-from skep.planner.stack_backups import frequent, head_starts
+from skep.planner.stack_backups import frequent
 from skep.planner.stack_backups.app_outcomes import shortened
 from skep.planner.stack_backups.dumps_only import why_given_up
 from skep.planner.stack_backups.graphs import (
@@ -60,9 +60,6 @@ HEALTHY_S = 300.0
 
 BUILDS_S = 300.0
 """How long a sealed backup waits for its builds, and so keeps a restore waiting. They are saved anyway."""
-
-SEAL_S = LOCKED_S
-"""How long a seal is repeated after its release has gone on. No other transfer of the stack can start meanwhile."""
 
 _DUMP_STEPS = (StackStep.FETCH, StackStep.COPY, StackStep.LOAD, StackStep.VERIFY)
 """The steps of a restore that fail if a dump or its image cannot be used."""
@@ -166,10 +163,7 @@ def advance(stored: StoredStackTransfer, facts: StackTransferFacts) -> Decision:
     if started != stored:
         return started
     if not waits:  # no step runs, because `_must_wait` holds the next one back
-        transfer = stored.transfer
-        if transfer.awaits_deploy:
-            return Wait("waiting for the deploy")
-        return Wait(transfer.message if transfer.is_sealing else f"waiting for repository {transfer.repository}")
+        return Wait(f"waiting for repository {stored.transfer.repository}")
     return min(waits, key=lambda wait: wait.limit_s)
 
 
@@ -177,8 +171,8 @@ def _interrupted(stored: StoredStackTransfer, facts: StackTransferFacts) -> Stor
     """The next state of a transfer that cannot go on, whichever steps are running. None if it can go on."""
     if _is_outdated(stored, facts):
         return abandoned(stored, WENT_BACK, facts.now_s)
-    if head_starts.has_expired(stored, facts.now_s):
-        return failed(stored, head_starts.EXPIRED, TransferState.SKIPPED)
+    if stored.transfer.awaits_deploy and not stored.outcome:
+        return failed(stored, "it began during a build, and its deploy takes another", TransferState.SKIPPED)
     if facts.is_stack_removed and _needs_stack(stored, facts.volume_transfer):
         return failed(stored, f"stack {stored.transfer.stack} was removed", TransferState.CANCELLED)
     if facts.volume_transfer and _has_lost_volume_transfer(stored, facts.volume_transfer):
@@ -266,8 +260,6 @@ def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFac
             stored = _with_step(stored, replace(step, state="started"))
             if step.kind is StackStep.CLEAN:
                 stored = _with_result(stored, facts.now_s)
-            elif step.kind is StackStep.SEAL and stored.transfer.release and stored.saved_dumps:
-                stored = _with(stored, uploaded_s=stored.transfer.uploaded_s or facts.now_s)
     shown = next(iter(_deciding_steps(stored)), None)
     if shown is None or not stored.transfer.is_active:
         return stored
@@ -276,8 +268,6 @@ def _with_due_steps_started(stored: StoredStackTransfer, facts: StackTransferFac
 
 def _must_wait(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> bool:
     """Whether a step must not start yet, although its predecessors are done."""
-    if head_starts.holds(stored, step):
-        return True
     if step.kind is StackStep.COPY and is_in_place(stored, step):
         # The copy writes a real volume, which must first be marked as partial.
         return not (facts.volume_transfer and facts.volume_transfer.may_load)
@@ -328,8 +318,6 @@ def failed(stored: StoredStackTransfer, error: str, state: TransferState = Trans
 
     A backup's snapshots need no undoing, because retention forgets the parts that no seal names, in due time.
     """
-    if stored.transfer.awaits_deploy:  # a deploy that follows takes its own backup, and reports that
-        state = TransferState.SKIPPED
     graph = Graph([*map(_given_up, stored.steps)])
     abort = graph.add(StackStep.ABORT)
     graph.add(StackStep.CLEAN, [abort])
@@ -348,21 +336,11 @@ def _step_failed(
     stored: StoredStackTransfer, step: StoredStep, error: str, facts: StackTransferFacts, cause: Cause | None = None
 ) -> StoredStackTransfer:
     """Fail the transfer at this step. A failure after the seal or in the clean-up is only a warning."""
-    if step.kind is StackStep.SEAL and _may_seal_again(stored, cause, facts.now_s):
-        retry = replace(step, state="waiting", tries=step.tries + 1, retry_s=facts.now_s + RETRY_S)
-        return _with_step(_with(stored, message=f"about to try again: {error}"), retry)
     if step.kind is StackStep.BUILDS and stored.transfer.kind is BACKUP:
         return _done(stored.with_warning(f"its builds may not be saved yet, and skep keeps trying: {error}"), step)
     if step.kind is StackStep.CLEAN:
         return _ended(stored.with_warning(f"its jobs and scratch volumes are removed later: {error}"), facts.now_s)
     return failed(_with(stored, step=step.kind, cause=cause), error)
-
-
-def _may_seal_again(stored: StoredStackTransfer, cause: Cause | None, now_s: float) -> bool:
-    """Whether a failed seal is repeated. That cannot help once a part, or the whole repository, is gone."""
-    transfer = stored.transfer
-    lacks_parts = cause in (Cause.NO_REPOSITORY, Cause.NO_SNAPSHOT)
-    return transfer.is_sealing and not lacks_parts and abs(now_s - transfer.uploaded_s) < SEAL_S
 
 
 def _abort(stored: StoredStackTransfer, step: StoredStep, facts: StackTransferFacts) -> Decision:
@@ -412,8 +390,7 @@ def why_not_cancellable(stored: StoredStackTransfer, volume_transfer: StoredTran
     """Why it is too late to cancel an active transfer, or ""."""
     if stored.has_begun(StackStep.CLEAN):
         return "it only has to clean up"
-    is_repeating_seal = stored.transfer.is_sealing and any(s.kind is StackStep.SEAL and s.tries for s in stored.steps)
-    if stored.has_begun(StackStep.SEAL) and not is_repeating_seal:
+    if stored.has_begun(StackStep.SEAL):
         return "its backup is complete"
     if stored.transfer.kind is RESTORE and volume_transfer and not volume_transfer.outcome:
         return transitions.why_not_cancellable(volume_transfer)
@@ -594,14 +571,11 @@ def _with_item(stored: StoredStackTransfer, item: TransferItem) -> StoredStackTr
 
 
 def are_dumps_done(stored: StoredStackTransfer) -> bool:
-    """Whether all dumps of a backup are written to their scratch volumes, or those of a restore are loaded there.
-
-    The files then go on. Those of a head start also wait for its deploy.
-    """
+    """Whether all dumps of a backup are written to their scratch volumes, or those of a restore are loaded there."""
     if stored.transfer.kind is RESTORE:
         return stored.has_begun(StackStep.VOLUMES)
     dumps = (step for step in stored.steps if step.kind is StackStep.DUMP)
-    return not stored.transfer.awaits_deploy and all(step.state == "done" for step in dumps)
+    return all(step.state == "done" for step in dumps)
 
 
 def is_loaded(stored: StoredStackTransfer) -> bool:
@@ -695,18 +669,11 @@ def _after_success(
         stored = _with_item(stored, replace(item, uploaded_bytes=outcome.added_bytes))
     if isinstance(outcome, Done):
         stored = _with_report(stored, step, outcome)
-    if step.kind is StackStep.SEAL and _has_other_images(stored, facts.observed):
+    if step.kind is StackStep.SEAL and facts.observed and facts.observed.images != dict(stored.images):
         stored = stored.with_warning(
             "the stack got other images during the backup, so its files may be from after that"
         )
     return _done(stored, step)
-
-
-def _has_other_images(stored: StoredStackTransfer, observed: StackObservation | None) -> bool:
-    """Whether a service has got another image during a backup, unless by the release beside its seal."""
-    if observed is None or (stored.transfer.is_sealing and observed.revision >= stored.transfer.release):
-        return False
-    return observed.images != dict(stored.images)
 
 
 def _with_report(stored: StoredStackTransfer, step: StoredStep, report: Done) -> StoredStackTransfer:

@@ -3,8 +3,6 @@
 A *set* is one backup of a whole stack. A rollback restores specs, never data, so its notice names the set to restore.
 The backup before a release may have only the dumps: see `planner/stack_backups/dumps_only.py`. A stack without a dump
 waits for its files. If those need a stop, its deploy is held until a user agrees.
-
-A release with dumps goes on before its set is sealed. Its deploy then names only the dumps, until `with_sealed_sets`.
 """
 
 import hashlib
@@ -62,6 +60,19 @@ def changed_services(
         return any(field.field == "Image" for field in plan.fields) or bool(plan.restarts and plan.name in jobs)
 
     return [plan.name for plan in plans if is_changed(plan)]
+
+
+def has_only_new_variables(plan: ServicePlanView, wanted: WorkloadSpec, stored: WorkloadSpec) -> bool:
+    """Whether a service keeps its image, command and files, and all else but its variables."""
+    if any(field.field == "Image" for field in plan.fields):
+        return False  # a tag may have moved
+    return replace(wanted, env=stored.env, unset_env=stored.unset_env, stack=None) == replace(stored, stack=None)
+
+
+def repeat_note(jobs: Sequence[str]) -> Remark:
+    """The plan's note on a deploy whose jobs only repeat their work."""
+    done = f"{', '.join(jobs)} {'has' if len(jobs) == 1 else 'have'} already completed with this image on this data"
+    return Remark(f"no backup comes first, because only variables change, and {done}")
 
 
 def _is_job(spec: WorkloadSpec, awaited: Collection[str]) -> bool:
@@ -195,17 +206,15 @@ def backup_for(revision: Revision, record: StackTransferRecord, now_s: float) ->
     Only the newest set counts, because `keep` spares no other until the deploy has stored its ID.
     """
     id = release_id(revision)
-    own = next((one for one in record.transfers if one.id.startswith(id) or one.claimed_by == id), None)
-    if own and own.is_sealing and abs(now_s - own.saved_s) > FRESH_S:
-        return None
+    own = next((one for one in record.transfers if one.id.startswith(id)), None)
     if own and own.state is not TransferState.SUCCEEDED:
         return own
     backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
     newest = next((backup for backup in backups if backup.state is TransferState.SUCCEEDED), None)
     last = own if own and own.dumps_only and own is newest else record.last_good
-    if last is None or abs(now_s - last.saved_s) > FRESH_S:  # `abs`: a clock may have been ahead
+    if last is None or abs(now_s - last.ended_s) > FRESH_S:  # `abs`: a clock may have been ahead
         return None
-    is_inherited = 0 < last.release == revision.generation - 1 and last.saved_s > revision.when_s
+    is_inherited = 0 < last.release == revision.generation - 1 and last.ended_s > revision.when_s
     return last if is_inherited or (own and own.id == last.id) else None
 
 
@@ -214,24 +223,15 @@ def may_back_up_early(policy: StackPolicy | None, history: Sequence[Revision]) -
 
     The copies may fail or take long, so it must stop no service. After an unfinished deploy, a restore may come first.
     """
-    return not (history[0].deploy or Deploy()).backup_stop and may_back_up_ahead(policy, history[1:])
-
-
-def may_back_up_ahead(policy: StackPolicy | None, earlier: Sequence[Revision]) -> bool:
-    """Whether the backup of the deploy that follows these revisions may begin before that deploy is certain."""
     if policy is None or not policy.before_release or policy.before_release is True:
         return False
-    return any(revision.deploy and revision.deploy.succeeded for revision in earlier[:1])
-
-
-def lets_release_go_on(backup: StackTransfer) -> bool:
-    """Whether all that a release's backup saves is in the repository."""
-    return backup.is_sealing or backup.state is TransferState.SUCCEEDED
+    has_succeeded = any(revision.deploy and revision.deploy.succeeded for revision in history[1:2])
+    return has_succeeded and not (history[0].deploy or Deploy()).backup_stop
 
 
 def is_outlasted(backup: StackTransfer, copying_s: float) -> bool:
     """Whether a good backup is too old for a deploy whose builds were still being copied at this wall time."""
-    return lets_release_go_on(backup) and copying_s - backup.saved_s > AHEAD_OF_COPIES_S
+    return backup.state is TransferState.SUCCEEDED and copying_s - backup.ended_s > AHEAD_OF_COPIES_S
 
 
 def why_skipped(deploy: Deploy, backup: StackTransfer | None, *, follows_failure: bool) -> str:
@@ -256,25 +256,6 @@ def with_backup(deploy: Deploy, backup: StackTransfer, failed: Deploy | None) ->
     services = () if backup.is_complete else tuple(part.service for part in backup.parts if part.service)
     deploy = replace(deploy, set_id=backup.set_id, set_s=backup.set_s, set_repository=backup.repository)
     return replace(deploy, set_services=services)
-
-
-def with_sealed_sets(
-    history: Sequence[Revision], record: StackTransferRecord, policy: StackPolicy | None
-) -> tuple[Revision, ...]:
-    """Let the deploys that have gone on before a seal name their whole sets, as soon as those are sealed."""
-    backups = (transfer for transfer in record.transfers if transfer.kind is StackTransferKind.BACKUP)
-    sealed = {backup.set_id for backup in backups if backup.is_complete}
-
-    def completed(revision: Revision) -> Revision:
-        deploy = revision.deploy
-        is_due = deploy and deploy.set_services and deploy.set_id in sealed
-        return replace(revision, deploy=replace(deploy, set_services=())) if deploy and is_due else revision
-
-    revisions = tuple(map(completed, history))
-    if revisions == tuple(history) or not ((rollback := revisions[0].deploy) and rollback.data_note):
-        return revisions
-    note = data_note(record.stack, policy, revisions[1:], rollback.restores) or rollback.data_note
-    return (replace(revisions[0], deploy=replace(rollback, data_note=note)), *revisions[1:])
 
 
 def kept_note(failed: Deploy) -> str:

@@ -261,7 +261,6 @@ export interface DeployView {
   backupId: string;
   backupSeconds: number;
   dumpsOnly: boolean;
-  isSealing: boolean;
   serving: Array<string>;
   restored: Array<string>;
   cannotUndo: string;
@@ -1800,9 +1799,7 @@ export interface StackTransfer {
   isFrequent: boolean;
   cause: Cause | null;
   unsaved: Array<string>;
-  uploadedSeconds: number;
   awaitsDeploy: boolean;
-  claimedBy: string;
 }
 
 export type StackTransferKind = "backup" | "restore" | "drill";

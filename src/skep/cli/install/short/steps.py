@@ -37,7 +37,7 @@ class StackRelease:
     """The deploy of one stack.
 
     began_s, since_s: the monotonic times of its start, and of the end of its last step.
-    is_prepared: its copies and its backup are over. `awaits_seal`: that backup has had no line yet.
+    is_prepared: its copies and its backup are over.
     told: the full names of the services that have had their step.
     """
 
@@ -47,7 +47,6 @@ class StackRelease:
     began_s: float
     since_s: float
     is_prepared: bool = False
-    awaits_seal: bool = False
     told: set[str] = field(default_factory=set)
 
 
@@ -125,8 +124,6 @@ class ReleaseSteps:
             if not any(member["life"] in (*_UP, "deploying", "failed", "stopped") for member in view["members"]):
                 return
             self._end_preparation(release, deploy)
-        if release.awaits_seal and not deploy["isSealing"]:
-            self._print_backup(release, deploy)
         self._tell_services(release, view, deploy)
 
     def _tell_services(self, release: StackRelease, view: KeyView, deploy: DeployView) -> None:
@@ -144,14 +141,9 @@ class ReleaseSteps:
         release.is_prepared = True
         release.since_s = time.monotonic()
         self._print_copies(release)
-        release.awaits_seal = bool(deploy["backupId"])
-
-    def _print_backup(self, release: StackRelease, deploy: DeployView) -> None:
-        release.awaits_seal = False
-        limit = " (only the dumps, no files)" if deploy["dumpsOnly"] else ""
-        if deploy["isSealing"]:
-            limit = " (only the dumps so far: skep is still marking the files as complete)"
-        self._print(release, "backed up", deploy["backupSeconds"], deploy["backupId"] + limit)
+        if deploy["backupId"]:
+            limit = " (only the dumps, no files)" if deploy["dumpsOnly"] else ""
+            self._print(release, "backed up", deploy["backupSeconds"], deploy["backupId"] + limit)
 
     def _print_copies(self, release: StackRelease) -> None:
         images = {build.image for build in release.stack.stack.builds}.intersection(self._new_images)
@@ -170,8 +162,6 @@ class ReleaseSteps:
     def _finish(self, view: KeyView, views: Mapping[str, KeyView]) -> None:
         """Print the last steps of a stack that the wait has found ready, and the remarks on its services."""
         if release := self._releases.pop(view["key"], None):
-            if release.awaits_seal and (deploy := view.get("deploy")):
-                self._print_backup(release, deploy)
             changed = [member for member in view["members"] if member["id"] in release.effects.changed]
             workloads = workloads_of(changed, views)
             if answering := [domain for domain in domains(workloads) if domain.is_routed and domain.is_well]:
