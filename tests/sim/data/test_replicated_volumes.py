@@ -2,6 +2,9 @@
 
 from dataclasses import replace
 
+import pytest
+
+from skep.model.errors import InvalidError
 from skep.model.spec import Key
 from skep.model.views.views import Caller
 from skep.model.views.volume_views import VolumeRequest
@@ -48,6 +51,19 @@ async def test_new_replicas_share_a_node_and_get_the_usual_backups(shop):
     assert SHARED_HOST in notes and "disposable: true" in notes
     assert shop.runs_on() == 2 * shop.labelled() == 2 * shop.copies()
     assert (shop.pins(), await saved(shop), await shop.problems()) == ((VOLUME,), [VOLUME], {})
+
+
+@with_repository
+async def test_pinned_replicas_spread_only_once_their_volume_is_disposable(shop):
+    with_two_replicas(shop)
+    await shop.deploy()
+    shop.db["deploy"]["placement"]["max_replicas_per_node"] = 1
+    with pytest.raises(InvalidError, match=f"volume {VOLUME} keeps all replicas on node .* only 1 of 2 could start"):
+        await shop.deploy()
+    shop.file["volumes"]["data"] = {"x-skep": {"disposable": True}}
+    await shop.send()
+    await shop.settle()
+    assert shop.pins() == ()
 
 
 @with_repository

@@ -155,7 +155,7 @@ def _named(sources: Sequence[str]) -> str:
 
 
 def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[str, VolumeSite]) -> Iterator[str]:
-    """Refuse new constraints that keep a service from its data."""
+    """Refuse new constraints and limits that keep a service from its data."""
     for volume in kept_volumes(spec):
         if constraint_of(volume) in spec.constraints:
             yield f"remove the constraint {constraint_of(volume)}: skep adds it by itself"
@@ -170,6 +170,12 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
         ):
             last_resort = start_empty(volume, kept_volumes(before or spec))
             yield f"{excluded(site, new)}. Change the constraint, or first {last_resort}"
+        has_pin = site.pin.labelled and before is not None and volume in pinned_by(before)
+        if has_pin and spec.mode == "replicated" and 0 < (spec.max_per_node or 0) < spec.count:
+            yield (
+                f"volume {volume} keeps all replicas on node {site.pin.node_name}, so only {spec.max_per_node} of "
+                f"{spec.count} could start. Remove the limit per node. If the volume is a cache, mark it disposable"
+            )
 
 
 # --- Warnings
