@@ -2,7 +2,7 @@
 
 import asyncio
 import shutil
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -426,3 +426,78 @@ async def test_a_deploy_by_hand_ends_with_a_warning_of_old_code(
     assert "cannot tell whether the source of shop/web has changed" in deploy()
     write(project.dockerfile, "two")
     assert deploy().endswith(old_code)
+
+
+# --- Deploys of an unchanged source
+
+DEPLOY: dict[str, Any] = {"again": True, "keeps_current": True}
+NOT_BUILT = "not built again"
+
+
+def set_keys(project: Project, keys: str) -> None:
+    write(project.root / "prod" / FILE, f"services:\n  web: {{build: {{context: ../../../shop, {keys}}}}}\n")
+
+
+async def test_a_deploy_keeps_a_current_build_only_while_a_host_has_it(project: Project) -> None:
+    with patch.object(Bake, "run", side_effect=AssertionError):
+        assert NOT_BUILT in await project.install(**DEPLOY)
+    assert "build from" in await project.install(again=True)
+    project.wipe()
+    assert "since no host has it" in await project.install(**DEPLOY)
+    assert project.network.hosts[A].images
+
+
+@pytest.mark.parametrize("change", ["edit", "new file", "commit", "keys", "ignored file", "no git"])
+async def test_a_deploy_builds_after_any_change(project: Project, change: str) -> None:
+    write(project.dockerfile, "COPY . .")
+    write(project.root / ".gitignore", "dist\n")
+    commit(project.root)
+    await project.install(**DEPLOY)
+    assert NOT_BUILT in await project.install(**DEPLOY)
+    changes: dict[str, Callable[[], object]] = {
+        "edit": lambda: write(project.dockerfile, "two"),
+        "new file": lambda: write(project.root / "shop/new.py", ""),
+        "commit": lambda: commit(project.root),
+        "keys": lambda: set_keys(project, "args: {A: b}"),
+        "ignored file": lambda: write(project.root / "shop/dist/app.js", ""),
+        "no git": lambda: shutil.rmtree(project.root / ".git"),
+    }
+    changes[change]()
+    assert "build from" in await project.install(**DEPLOY)
+
+
+@pytest.mark.parametrize(
+    ("keys", "files", "command"),
+    [
+        ("pull: true", {}, ()),
+        ("no_cache: true", {}, ()),
+        ("additional_contexts: {base: 'docker-image://a'}", {}, ()),
+        ("", {"Dockerfile": "ADD https://example.test/a.tar /"}, ()),
+        ("", {"Dockerfile": "COPY . .", ".gitignore": "dist", "dist/app.js": ""}, ()),
+        ("dockerfile: Local", {"Local": "one", ".gitignore": "Local"}, ()),
+        ("", {".gitattributes": "*.png filter=large", "logo.png": ""}, ()),
+        ("", {}, ("update-index", "--assume-unchanged", "shop/Dockerfile")),
+        ("", {}, ("update-index", "--skip-worktree", "shop/Dockerfile")),
+    ],
+)
+async def test_a_deploy_always_builds_if_git_could_miss_a_change(
+    project: Project, keys: str, files: dict[str, str], command: tuple[str, ...]
+) -> None:
+    set_keys(project, keys)
+    for name, text in files.items():
+        write(project.root / "shop" / name, text)
+    commit(project.root)
+    if command:
+        git(project.root, *command)
+    await project.install(**DEPLOY)
+    assert "build from" in await project.install(**DEPLOY)
+
+
+async def test_a_deploy_always_builds_a_source_with_a_submodule(project: Project) -> None:
+    write(project.root / "shop/library/code.py", "")
+    git(project.root / "shop/library", "init")
+    commit(project.root / "shop/library")
+    commit(project.root)
+    await project.install(**DEPLOY)
+    assert not project.record.dirty
+    assert "build from" in await project.install(**DEPLOY)

@@ -1,5 +1,6 @@
 """As `skep add` leaves a Django project with uploads and no health check, a release that crashes fails no request."""
 
+import secrets
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -11,7 +12,7 @@ import pytest
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.django_project import STACK, DjangoProject, django_project
 from tests.e2e.site.installation import DOMAIN
-from tests.e2e.waiting import phase
+from tests.e2e.waiting import eventually, phase
 
 pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.timeout(1500)]
 
@@ -79,6 +80,13 @@ def test_the_old_container_serves_through_releases_that_crash(laptop: Laptop) ->
                 wsgi.write_text(WSGI)
                 project.commit_release()
                 laptop.skep("deploy", STACK, "--yes")
+            with phase("a variable"):
+                repaired = healthy()
+                laptop.skep("env", "set", STACK, "SECRET_KEY=" + secrets.token_hex(32))
+                output = laptop.skep("deploy", STACK, "--yes", "--no-watch")
+                assert "album/web: not built again" in output
+                assert "naming to" not in output
+                eventually(lambda: repaired in healthy(), False)
         assert set(results) == {(200, "2"), (200, "5")}
         assert len(project.state()["photos"]) == results.total()
         assert "DisallowedHost" not in host.run(f"docker logs {healthy().strip()} 2>&1")

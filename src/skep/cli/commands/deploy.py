@@ -22,8 +22,8 @@ def deploy(names: Sequence[str], **flags: Any) -> None:
     """Build and deploy stacks of an installation's folder.
 
     Without a name, it takes all stacks but the sandboxes. It shows a plan, and asks. Each service with `build:` is
-    built, and is deployed if its image has changed. A named stack is deployed even after a rollback or a change by
-    hand.
+    built, unless git shows that its source is unchanged, and is deployed if its image has changed. A named stack is
+    deployed even after a rollback or a change by hand.
 
     Exits 0 only if the folder's version of these stacks runs. The lock, the guards of data and the rollbacks are those
     of `skep install`. Use that command for hosts, settings and upgrades of skep. With a [source], push instead.

@@ -151,11 +151,13 @@ def _builder(release: ApiRelease, terminal: Terminal) -> Builder:
         builder=release.settings.builder,
         logins=release.settings.logins,
         again=True,
+        keeps_current=options.pull is Pull.NO,
         make_room=partial(make_room, release.folder),
         records=release.exchange.records,
         names_sources=not options.is_short,
         names_results=not options.is_short,
     )
+    release.options = replace(options, staying_builds=builder.staying)
     builder.begin_checks()
     return TimedBuilder(builder, release.new_images.update) if options.is_short else builder
 

@@ -129,7 +129,7 @@ class ApiRelease:
     def _built(self, stacks: Sequence[FolderStack]) -> dict[str, FolderStack]:
         """Those of these stacks whose source the command builds, by name."""
         chosen = (stack for stack in stacks if stack.spec.name not in self.options.skipped)
-        return {stack.spec.name: stack for stack in chosen if self.options.builds_again and stack.stack.builds}
+        return {stack.spec.name: stack for stack in chosen if self.options.due_builds(stack)}
 
     def _require_deployable(self) -> None:
         """Raise CommandError if the plan has refused every stack that the command would deploy."""

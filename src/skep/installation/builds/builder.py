@@ -69,6 +69,7 @@ class FolderBuilder:
     builder: the setting of that name, or empty.
     logins: those of `[registries]`, as in `Bake`.
     again: also build the services that have a build.
+    keeps_current: with `again`, a build stays if a host has it, and its source is certainly unchanged.
     restores: the install is a rebuild, whose data must not meet newer code unasked.
     can_load: whether the leader is to load an image from a repository.
     on_recorded: called once the record has changed.
@@ -90,6 +91,7 @@ class FolderBuilder:
         builder: str = "",
         logins: bytes = b"",
         again: bool = False,
+        keeps_current: bool = False,
         restores: bool = False,
         can_load: Callable[[str], bool] = lambda _: False,
         on_recorded: Callable[[], None] = lambda: None,
@@ -104,6 +106,7 @@ class FolderBuilder:
         self._setting = builder
         self._logins = logins
         self._again = again
+        self._keeps_current = keeps_current
         self._restores = restores
         self._can_load = can_load
         self._on_recorded = on_recorded
@@ -143,11 +146,13 @@ class FolderBuilder:
         return await self._plan(states, hosts, needs_all=needs_all)
 
     async def _plan(self, states: Sequence[HostState], hosts: Mapping[str, Host], *, needs_all: bool) -> BuildPlan:
-        present, _ = await asyncio.gather(self._present(states, hosts), self._measure_builder(states, hosts))
+        origins = Origins(self._folder.path)
+        current = self._current(origins) if self._keeps_current else ()
+        measured = states if self._again and len(current) < len(self._builds) else ()
+        present, _ = await asyncio.gather(self._present(states, hosts), self._measure_builder(measured, hosts))
         lines: list[str] = []
         refusals = [*_mixed_architectures(states)]
         self._due = []
-        origins = Origins(self._folder.path)
         for build in self._builds:
             source = Source(self._folder.path, build)
             record = build.record
@@ -161,6 +166,9 @@ class FolderBuilder:
                 lines += _repeat_warnings(build, record, source.ignored())
             elif record is None and self._restores and not self._again:
                 refusals.append(self._unrecorded(build))
+            elif build.name in current and not is_lost:
+                self.staying[build.name] = Freshness.CURRENT
+                lines.append(f"Note: {build.name}: not built again, because its source is unchanged")
             elif record is None or self._again:
                 self._due.append(_Due(build, origins.of(build)))
                 lines += self._new_lines(self._due[-1], is_lost=is_lost)
@@ -175,11 +183,30 @@ class FolderBuilder:
             refusals += (*self._obstacles(states), *self._source_refusals())
         if refusals:
             raise RefusedError("\n".join(refusals if self._restores else [*refusals, "Nothing was changed."]))
-        for due in self._due:
-            lines += (f"Warning: {due.build.name}: {text}" for text in self._source_warnings(due))
+        lines += (f"Warning: {due.build.name}: {text}" for due in self._due for text in self._source_warnings(due))
         if self._due and self._names_sources:
             lines.append(f"The builder is {self._address}.")
         return BuildPlan(lines, self._address)
+
+    def _current(self, origins: Origins) -> list[str]:
+        """The names of the recorded builds that another build would only repeat. Equal builds share one look."""
+        known: dict[tuple[str, BuildRecord], bool] = {}
+        names = []
+        for build in self._builds:
+            if build.record is None or build.hidden_by or build.sandbox:  # only a due build meets their refusals
+                continue
+            inputs = (self._keys(build), replace(build.record, tag=""))
+            if inputs not in known:
+                known[inputs] = self._is_current(build, build.record, origins.of(build))
+            if known[inputs]:
+                names.append(build.name)
+        return names
+
+    def _is_current(self, build: ServiceBuild, record: BuildRecord, origin: Origin) -> bool:
+        """Another commit needs a build even for the same files, since that records the commit."""
+        if origin != Origin(record.commit) or freshness_of(self._folder, build, self._digest) is not Freshness.CURRENT:
+            return False
+        return Source(self._folder.path, build).is_self_contained()
 
     async def _present(self, states: Sequence[HostState], hosts: Mapping[str, Host]) -> set[str]:
         """The recorded images that some host has. The other hosts are asked only if the builders lack one."""
@@ -197,9 +224,9 @@ class FolderBuilder:
         return present
 
     async def _measure_builder(self, states: Sequence[HostState], hosts: Mapping[str, Host]) -> None:
-        """Measure the builder's disk now, if a build is certain."""
+        """Measure the builder's disk now, if it is among these hosts. That pays only if a build is certain."""
         address = self._choose_builder(states)
-        if self._again and any(state.address == address and state.has_engine for state in states):
+        if any(state.address == address and state.has_engine for state in states):
             await self._guard.measure_early(hosts[address])
 
     def _keys(self, build: ServiceBuild) -> str:

@@ -2,12 +2,13 @@
 
 import json
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from skep.installation.build_contexts import CopiedFiles
+from skep.installation.build_contexts import CopiedFiles, dockerfile_text
 from skep.installation.builds.incomplete import ContextCheckout
 from skep.installation.checkout import git_command, git_error, git_output, git_paths
 from skep.model.folder import BUILDS_FILE, MARKER_FILE
@@ -17,6 +18,11 @@ from skep.system.folders import local_path
 
 IGNORED_MAX = 20
 """Keeps a record short if each folder of a source has a cache, such as `__pycache__`."""
+
+_OUTER_KEYS = ("pull", "no_cache", "additional_contexts")
+_REMOTE_ADD = re.compile(r"^[ \t]*ADD[ \t].*(?:://|@|\$)", re.IGNORECASE | re.MULTILINE)
+_WATCHED_FILE = re.compile(r"H 1[02]0\d{3} ")
+"""The entry of a file or a link in git's index. A submodule, and a file that git assumes unchanged, have others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,6 +152,24 @@ class Source:
                 if any(copied.below(path)) if path.endswith("/") else copied.has(path):
                     found.add(os.path.relpath(root / path, self._context))
         return tuple(sorted(found, key=lambda path: (path.count("/"), path)))
+
+    def is_self_contained(self) -> bool:
+        """Whether git would show each change of the build's inputs, apart from its keys and its base images.
+
+        A filter, as of Git LFS, can give the same commit other files. Ask `ignored` for the files outside of git.
+        """
+        if self._context is None or any(self._build.keys.get(key) for key in _OUTER_KEYS):
+            return False
+        if _REMOTE_ADD.search(dockerfile_text(self._context, self._build)):
+            return False
+        index = [entry.partition("\t") for entry in git_paths(self._context, "ls-files", "-v", "--stage")]
+        if not all(_WATCHED_FILE.match(state) for state, _, _ in index):
+            return False
+        dockerfile = local_path(self._context, self._dockerfile)
+        is_in_keys = "dockerfile_inline" in self._build.keys or not dockerfile.is_relative_to(self._context)
+        is_tracked = os.path.relpath(dockerfile.resolve(), self._context.resolve()) in (path for _, _, path in index)
+        # Older versions of git match attributes only in a listing of the whole repository.
+        return (is_in_keys or is_tracked) and self._git("ls-files", "--", ":/", ":(top,exclude,attr:!filter)") == ""
 
     def checkouts(self) -> list[ContextCheckout]:
         """Each of the `contexts`, with the files that may shape the image. Empty if the Dockerfile is behind a URL."""

@@ -7,6 +7,7 @@ from enum import Enum, auto
 from skep.cli.grammar.command_table import WAIT_S
 from skep.cli.install.machines import WHY
 from skep.specs.compose.builds import ServiceBuild
+from skep.specs.compose.folder import FolderStack
 
 
 class Pull(Enum):
@@ -34,6 +35,7 @@ class StackOptions:
     deploys_first: the command changes no server, group or repository before it deploys.
     has_source: the folder has a git source, so `skep deploy` is no remedy.
     builds_again: the command builds after its plan, so the plan has the builds from before.
+    staying_builds: the names of those that it does not build again. The builder's plan fills this in.
     is_short: the user gets the short report, whose plan also has the stacks that only a new build would change.
     no_build: the stacks must keep their running builds.
     no_watch: a wait ends once its stack serves.
@@ -59,11 +61,16 @@ class StackOptions:
     deploys_first: bool = False
     has_source: bool = False
     builds_again: bool = False
+    staying_builds: Collection[str] = ()
     is_short: bool = False
     no_build: bool = False
     no_watch: bool = False
     is_outdated: Callable[[ServiceBuild], bool] = lambda _: False
     login_for: Callable[[str], str] = lambda _: ""
+
+    def due_builds(self, stack: FolderStack) -> list[ServiceBuild]:
+        """The services of a stack that the command builds again, between its plan and its deploys."""
+        return [build for build in stack.stack.builds if self.builds_again and build.name not in self.staying_builds]
 
 
 NO_OPTIONS = StackOptions()

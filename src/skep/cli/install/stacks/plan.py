@@ -152,7 +152,7 @@ def _plan_compared(server: StackServer, found: Comparison) -> StacksPlan:
         effects = {entry.stack.spec.name: entry.effects for entry in planned}
         specs = specs_of(stack.spec for stack in stacks)
         for stack in compared:
-            notes += _possible_outages(stack, effects.get(stack.spec.name), specs)
+            notes += _possible_outages(stack, options.due_builds(stack), effects.get(stack.spec.name), specs)
             if stack.spec.name not in ordered:
                 _start_search(server, stack)
     refused = {entry.stack.spec.name for entry in planned if entry.refusal}
@@ -176,20 +176,22 @@ def _start_search(server: StackServer, stack: FolderStack) -> None:
 
     Any plan with their next images starts the search. The deploy itself reports the finds and the errors.
     """
-    if builds := [*filter(server.options.is_outdated, stack.stack.builds)]:
+    if builds := [*filter(server.options.is_outdated, server.options.due_builds(stack))]:
         with suppress(CommandError):
             server.plan(stack.spec.name, [_with_next_images(stack, builds)])
 
 
-def _possible_outages(stack: FolderStack, effects: DeployEffects | None, specs: Sequence[JsonObject]) -> Iterator[str]:
-    """Name the domains that a new build would interrupt, unless the server's plan covers its service.
+def _possible_outages(
+    stack: FolderStack, builds: Sequence[ServiceBuild], effects: DeployEffects | None, specs: Sequence[JsonObject]
+) -> Iterator[str]:
+    """Name the domains that one of these new builds would interrupt, unless the server's plan covers its service.
 
     `specs` are those of all services in the folder, whose proxy may hold the requests.
     """
     if stack.spec.contents.sandbox or (effects and effects.is_blocked):
         return
     covered = effects.started | effects.new_builds if effects else frozenset()
-    built = {build.service for build in stack.stack.builds if build.record and build.workload not in covered}
+    built = {build.service for build in builds if build.record and build.workload not in covered}
     for service in stack.spec.contents.services:
         blackout = (
             find_blackout(service, service.body, declared_replicas(service), specs) if service.name in built else None
@@ -208,8 +210,9 @@ def _expected_builds(stack: FolderStack, found: Comparison, options: StackOption
     is_delivered = found.verdicts[stack.spec.name] is Verdict.DELIVERED
     if is_delivered and not (options.is_short or options.is_dry_run):
         return []
-    outdated = [build for build in stack.stack.builds if options.is_outdated(build)]
-    return [*stack.stack.builds] if is_delivered and not outdated else outdated
+    builds = options.due_builds(stack)
+    outdated = [build for build in builds if options.is_outdated(build)]
+    return builds if is_delivered and not outdated else outdated
 
 
 def _with_next_images(stack: FolderStack, builds: Sequence[ServiceBuild]) -> FolderStack:
@@ -249,7 +252,7 @@ def _planned(
         return _refused(entry, str(error))
     if plan.is_blocked:
         action = _BLOCKED if is_due else "blocked if an image changes"
-        if is_due and stack.stack.builds and server.options.builds_again:
+        if is_due and server.options.due_builds(stack):
             action += " unless a new build removes the cause"
         is_certain = is_due or any(map(server.options.is_outdated, expected))
         entry = replace(entry, action=action, is_ordinary=False, is_blocked=is_certain)
@@ -290,7 +293,7 @@ def full_lines(entry: PlannedStack, options: StackOptions) -> Iterator[str]:
     yield f"stack/{entry.stack.spec.name}: {entry.action}"
     if effects := entry.effects:
         yield from effects.lines()
-        builds = entry.stack.stack.builds if options.builds_again and not effects.is_blocked else ()
+        builds = () if effects.is_blocked else options.due_builds(entry.stack)
         if names := [build.workload for build in builds if build.workload not in effects.started | effects.new_builds]:
             yield from _lines([Remark(f"a build that differs also replaces {', '.join(names)}")])
     yield from entry.details
@@ -356,7 +359,7 @@ def _in_order(needs: Mapping[str, set[str]]) -> list[str]:
 
 def _limits(stack: FolderStack, plan: DeployEffects, options: StackOptions) -> list[str]:
     """The lines on the limits of the server's plan for one stack."""
-    builds = stack.stack.builds if options.builds_again else ()
+    builds = options.due_builds(stack)
     failed = (build.name for build in builds if f"{build.stack}_{build.service}" in plan.failed_before)
     notes = as_notes(f"{name} is built first, so the failed build returns only if it is unchanged" for name in failed)
     return _lines(notes)

@@ -187,7 +187,7 @@ class StackServer:
 
     def _builds(self, request: Sequence[FolderStack]) -> list[ServiceBuild]:
         """The services that the command builds between its plan and its deploys."""
-        return [build for stack in request for build in stack.stack.builds] if self.options.builds_again else []
+        return [build for stack in request for build in self.options.due_builds(stack)]
 
     def apply(self, request: Sequence[FolderStack], generations: Mapping[str, int]) -> list[tuple[Goal, DeployEffects]]:
         """Deliver these stacks, unless one has left its entry in `generations`. The deploys go on afterwards."""
