@@ -36,6 +36,13 @@ def test_the_logins_wait_for_no_model() -> None:
     assert not {"skep.model.spec", "skep.model.stack", "cryptography"} & {*loaded}
 
 
+def test_deploys_and_installs_load_no_planner_of_the_servers_work() -> None:
+    program = "import sys, skep.cli.install.deploy, skep.cli.commands.install; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    costly = {"planner.stacks.deploy", "planner.stack_backups.gaps", "model.volume_backups.transfers"}
+    assert not {f"skep.{name}" for name in costly} & {*loaded}
+
+
 def test_a_new_site_needs_an_install(folder: Folder) -> None:
     assert f"run `skep -C {folder.path} install`" in refusal(folder)
 

@@ -26,11 +26,11 @@ from skep.planner.installation.rebuild import RebuildFacts
 from skep.planner.installation.rebuild_stacks import BUILD_INSTEAD
 from skep.planner.render.constraints import is_open
 from skep.planner.render.stack_service import origin_of
+from skep.planner.stack_backups.choice import last_backup_s
 from skep.planner.stack_backups.serving import serving
 from skep.planner.stack_backups.usual_policy import (
     Surroundings,
     implied_policy,
-    last_backup_s,
     possible_repositories,
     with_policy,
 )

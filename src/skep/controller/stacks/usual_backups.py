@@ -22,6 +22,7 @@ from skep.model.restic.restic import Cause, JobFailure, ListSets, Space
 from skep.model.spec import StackSpec
 from skep.planner.render.constraints import is_open
 from skep.planner.stack_backups import usual_policy
+from skep.planner.stack_backups.choice import last_backup_s
 from skep.planner.stack_backups.usual_policy import Surroundings
 from skep.planner.volume_backups.members import members_of
 from skep.planner.volumes.sites import site_of
@@ -117,7 +118,7 @@ class UsualBackups:
             listing = await self.jobs.listing(cluster, node, repository, ListSets(stack))
             if isinstance(listing, JobFailure):
                 return 0.0 if listing.cause is Cause.NO_REPOSITORY else None
-            return None if listing.unread else usual_policy.last_backup_s(listing, cluster, stack)
+            return None if listing.unread else last_backup_s(listing, cluster, stack)
 
         async def look() -> float | None:
             nodes: list[str] = []

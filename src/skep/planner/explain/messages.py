@@ -82,6 +82,7 @@ HALTED = "Halted"
 CHECK_FAILED = "CheckFailed"
 CHECK_FAILING = "CheckFailing"
 PULLING = "Pulling"
+STACK_REMOVED = "StackRemoved"
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
 

@@ -27,6 +27,12 @@ def dumps_of(listing: Listing, cluster: str, stack: str, at_s: float = 0.0) -> l
     return [backup for backup in own if is_taken_by(backup, at_s)]
 
 
+def last_backup_s(found: Listing, cluster: str, stack: str) -> float:
+    """The wall time of the stack's newest set or dump in a listing, from any Swarm, or 0."""
+    backups = (*sets_of(found, cluster, stack), *dumps_of(found, cluster, stack))
+    return max((backup.time_s for backup in backups), default=0.0)
+
+
 def newer_dump_notes(listing: Listing, chosen: BackupSet, at_s: float = 0.0) -> list[str]:
     """Name the last dump of each service, if it is newer than the chosen set, and the command that loads it."""
     newer = (dumps for dumps in dumps_of(listing, chosen.cluster, chosen.stack, at_s) if dumps.time_s > chosen.time_s)

@@ -13,20 +13,17 @@ from skep.model.builds.build_views import KnownBuild
 from skep.model.builds.builds import commit_label, is_build, readable
 from skep.model.builds.saved_builds import BuildBackupRecord
 from skep.model.docker.images import registry_host
-from skep.model.formats.addresses import normal_address
 from skep.model.restic.restic import Repository
 from skep.model.spec import Key, Mount, StackSpec, WorkloadSpec
 from skep.model.stack_backups.gaps import Gap, GapKind
 from skep.model.volumes.volumes import Pin, backup_policies, is_on_disk, is_path_with_data
 from skep.planner.builds import builds_in
+from skep.planner.stack_backups.serving import host_of, is_node
 from skep.planner.stacks.objects import declared, external, references
 from skep.planner.volume_backups.members import Exclusion, members_of, unsuited
 from skep.planner.volumes.live_containers import is_listed
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
-
-_HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)\]|([^:/]+))")
-"""Finds the host in a repository's URL: an IPv6 address in the first group, and any other in the second."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,18 +181,6 @@ def _place_inside(repository: Repository, addresses: Collection[str]) -> str:
         return "a folder of the nodes"
     host = host_of(repository)
     return f"on node {host}" if host and is_node(host, addresses) else ""
-
-
-def host_of(repository: Repository) -> str:
-    """The host in its URL, or "" if that names none."""
-    found = _HOST.match(repository.url)
-    return (found[1] or found[2]) if found else ""
-
-
-def is_node(host: str, addresses: Collection[str]) -> bool:
-    """Whether a host name or an address leads to a node with one of these addresses."""
-    known = (*addresses, "localhost", "127.0.0.1", "::1")
-    return normal_address(host.lower()) in [normal_address(address.lower()) for address in known]
 
 
 def _foreign(key: Key) -> Gap:

@@ -3,14 +3,16 @@
 import re
 from collections.abc import Collection, Sequence
 
+from skep.model.formats.addresses import normal_address
 from skep.model.restic.restic import Repository
 from skep.model.spec import StackSpec
 from skep.model.stacks.open_ports import PROXY_PORTS, open_ports
-from skep.planner.stack_backups.gaps import host_of, is_node
 from skep.planner.stacks.delivery import needs_of
 from skep.planner.stacks.objects import declared
 from skep.planner.stacks.routes import domains_of
 
+_HOST = re.compile(r"(?:rest|s3|sftp):(?:https?:)?(?://)?(?:[^/]*@)?(?:\[([^]]+)\]|([^:/]+))")
+"""Finds the host in a repository's URL: an IPv6 address in the first group, and any other in the second."""
 _PORT = re.compile(r":(\d+)(?:/|$)")
 
 
@@ -46,3 +48,15 @@ def serves(stack: StackSpec, repository: Repository, stacks: Sequence[StackSpec]
     wanted = {int(written[1])} if written else set(PROXY_PORTS)
     published = {port.number for service in stack.contents.services for port in open_ports(service.body)}
     return bool(host) and is_node(host, addresses) and not wanted.isdisjoint(published)
+
+
+def host_of(repository: Repository) -> str:
+    """The host in its URL, or "" if that names none."""
+    found = _HOST.match(repository.url)
+    return (found[1] or found[2]) if found else ""
+
+
+def is_node(host: str, addresses: Collection[str]) -> bool:
+    """Whether a host name or an address leads to a node with one of these addresses."""
+    known = (*addresses, "localhost", "127.0.0.1", "::1")
+    return normal_address(host.lower()) in [normal_address(address.lower()) for address in known]

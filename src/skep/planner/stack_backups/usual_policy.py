@@ -19,14 +19,13 @@ from typing import TypeVar
 from skep.model import suggest
 from skep.model.app_jobs import SCRATCH_PREFIX
 from skep.model.backup_policy import AUTO, USUAL_KEEP, BackupPolicy, StackPolicy, usual_drill, usual_schedule
-from skep.model.restic.restic import Listing, Repository
+from skep.model.restic.restic import Repository
 from skep.model.spec import Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackContents, StackService
 from skep.model.suggest import SiteKind
 from skep.model.views.overview import Attention, ProblemView
 from skep.model.volumes.volumes import Pin
 from skep.planner.explain.object_problems import listing
-from skep.planner.stack_backups.choice import dumps_of, sets_of
 from skep.planner.stack_backups.serving import serves
 from skep.planner.volume_backups.members import members_of
 
@@ -88,12 +87,6 @@ def possible_repositories(stack: StackSpec, around: Surroundings) -> list[str]:
 def usual_repository(stack: StackSpec, around: Surroundings) -> str:
     """The repository of the stack's first implied policy, or "" if it gets none."""
     return next(iter(possible_repositories(stack, around)), "") if len(around.repositories) == 1 else ""
-
-
-def last_backup_s(found: Listing, cluster: str, stack: str) -> float:
-    """The wall time of the stack's newest set or dump in a listing, from any Swarm, or 0."""
-    backups = (*sets_of(found, cluster, stack), *dumps_of(found, cluster, stack))
-    return max((backup.time_s for backup in backups), default=0.0)
 
 
 def with_policy(stack: StackSpec, policy: StackPolicy | None) -> StackSpec:

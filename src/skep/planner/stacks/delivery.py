@@ -9,8 +9,7 @@ from enum import Enum, auto
 
 from skep.model.spec import StackSpec
 from skep.model.stacks.delivery import DeliveryView
-from skep.planner.explain.messages import DEPLOYED_ELSEWHERE
-from skep.planner.stacks.deploy import STACK_REMOVED
+from skep.planner.explain.messages import DEPLOYED_ELSEWHERE, STACK_REMOVED
 from skep.planner.stacks.objects import declared, external
 from skep.planner.stacks.routes import domains_of
 

@@ -19,6 +19,7 @@ from skep.planner.explain.messages import (
     CHECK_FAILING,
     DEPLOYED_ELSEWHERE,
     PULLING,
+    STACK_REMOVED,
     STOPPED,
     EventText,
     halt_of,
@@ -26,7 +27,6 @@ from skep.planner.explain.messages import (
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
-STACK_REMOVED = "StackRemoved"
 PREPARING = "Preparing"
 DEPLOY_HELD = "DeployHeld"
 FILL_FAILED = "FillFailed"
