@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from pathlib import Path
 
 from skep.installation.folder_commit import FolderCommit
@@ -13,7 +14,7 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, 
 from skep.model.folder import MACHINES_FILE, MARKER_FILE
 from skep.model.user_text import decode
 from skep.specs.endpoints import SshTarget, is_address, ssh_target
-from skep.specs.parse import SourceFile
+from skep.specs.parse import SourceFile, prepared
 from skep.system.files import read_limited, unreadable, write_atomically
 from skep.system.server_socket import CONFIG_NAME
 
@@ -104,7 +105,7 @@ class Folder:
         """The text of machines.yaml. Raises InvalidError."""
         name = display_path(self.machines_path)
         try:
-            return SourceFile(name, decode(read_limited(self.machines_path)))
+            return _parsed_once(SourceFile(name, decode(read_limited(self.machines_path))))
         except OSError as error:
             raise InvalidError([Fault(unreadable("file", name, error))]) from error
         except UnicodeDecodeError as error:
@@ -120,6 +121,12 @@ class Folder:
             if all(map(is_address, self.marker.hosts)):
                 return {address: ssh_target(str(login)) for address, login in self.marker.hosts.items()}
         raise damaged(self.path / MARKER_FILE, "hosts")
+
+
+@lru_cache(maxsize=1)
+def _parsed_once(file: SourceFile) -> SourceFile:
+    """A command asks for the hosts about ten times."""
+    return prepared(file)
 
 
 def _not_found(where: str, how: str) -> NotFoundError:

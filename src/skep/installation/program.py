@@ -97,7 +97,8 @@ def _files_below(folder: str, prefix: str) -> Iterator[str]:
 def _hash_package(package: Path) -> str:
     digest = hashlib.sha256()
     for name in _own_files(package):
-        digest.update(os.fsencode(name) + b"\0" + hashlib.sha256((package / name).read_bytes()).digest())
+        with open(f"{package}/{name}", "rb", buffering=0) as file:  # noqa: PTH123 - pathlib adds half to the time
+            digest.update(os.fsencode(name) + b"\0" + hashlib.sha256(file.read()).digest())
     return digest.hexdigest()[:16]
 
 
