@@ -59,6 +59,8 @@ class LocalCalls(Calls):
     async def container(self, container: str) -> Container | None:
         host = await self._reach()
         found = next((c for c in host.containers.values() if container in (c.shown.id, c.shown.name)), None)
+        if host.swarm and (release := host.swarm.services.release_container(container)):
+            return release
         if of_task := self._of_task(host, container):
             return self._kernel.probes.files.shown(of_task)
         if found is None and host.swarm:
@@ -218,7 +220,11 @@ class LocalCalls(Calls):
         return ""
 
     async def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
-        """Only skep's own jobs have a log. Like a manager, this waits for a node that does not respond."""
+        """Only release jobs and skep's own have a log. Like a manager, this waits for a node that does not respond."""
+        if not task and (swarm := (await self._reach()).swarm) and (released := swarm.services.release_log(id)):
+            yield []
+            yield released
+            return
         jobs = next((one for one in (self._kernel.restic, self._kernel.probes) if one and id in one.logs), None)
         if jobs is None:
             raise RejectedError("the simulated container does not provide logs")

@@ -14,7 +14,9 @@ from skep.model.docker.swarm_errors import MUST_EXIST
 from skep.model.doctor.doctor import PROBE_LABEL
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.json import JsonObject
+from skep.model.logs.logs import SECOND_NS, LogLine
 from skep.model.restic.restic import HELPER_LABEL
+from skep.planner.render.overrides import FIRST_LINE
 from tests.fakes.databases import role_of
 from tests.fakes.probes import Condition
 from tests.fakes.tasks import (
@@ -43,7 +45,7 @@ BUSY_SECRETS = (
 OLD_TASK_S = 60.0
 """How long SwarmKit waits for a task's end before it starts the successor."""
 
-_EXIT = re.compile(r"\bexit (\d+)")
+_EXIT = re.compile(r"(?:\b|\\n)exit (\d+)")
 """A command that ends with this is taken at its word."""
 
 
@@ -62,6 +64,9 @@ class Orchestrator:
         self.stopping: dict[str, SimService] = {}
         """Removed services whose containers still run. Swarm lists their tasks until then."""
         self.bad_images: set[str] = set()
+        self.deaf_entry_points: dict[str, tuple[str, ...]] = {}
+        """By image, an entry point that ignores its arguments. Its task still ends as its command says."""
+        self.has_logs = True
         self.unhealthy_images: dict[str, str] = {}
         """The images whose health check never passes, with its output."""
         self.graceful_images: set[str] = set()
@@ -600,7 +605,30 @@ class Orchestrator:
         if self._kernel.probes and not is_skeps:
             self._kernel.probes.files.start(node.host, service, task)
 
+    def release_log(self, container_id: str) -> list[LogLine] | None:
+        """The log of a release job's container, or None for any other."""
+        task = self._release_task(container_id)
+        if task is None or not self.has_logs:
+            return None
+        text = "the server has started" if self._entry_point(task) else FIRST_LINE
+        return [LogLine(int(task.created_s * SECOND_NS), False, text)]
+
+    def _release_task(self, container_id: str) -> SimTask | None:
+        tasks = (task for service in self._services.values() for task in service.tasks)
+        return next((task for task in tasks if task.container_id == container_id and _is_release(task)), None)
+
+    def _entry_point(self, task: SimTask) -> tuple[str, ...]:
+        return self.deaf_entry_points.get(unaliased(task.image).partition("@")[0], ())
+
+    def release_container(self, id: str) -> Container | None:
+        if (task := self._release_task(id)) is None or not (entry_point := self._entry_point(task)):
+            return None
+        state = "exited" if task.over else "running"
+        return Container(id, task.id, task.image, state, {}, 0.0, started_s=task.created_s, entry_point=entry_point)
+
     def _end_container(self, task: SimTask) -> None:
+        if _is_release(task):
+            return
         if not (self._kernel.probes and self._kernel.probes.files.matters(task.container_id)):
             task.container_id = ""
 
@@ -608,6 +636,11 @@ class Orchestrator:
 def _unhealthy_after_s(container: dict[str, Any]) -> float:
     check = {"StartPeriod": 0, "Interval": 30e9, "Retries": 3} | (container.get("Healthcheck") or {})
     return float(check["StartPeriod"] + check["Interval"] * check["Retries"]) / 1e9
+
+
+def _is_release(task: SimTask) -> bool:
+    """Whether its command first prints a line."""
+    return "skep: starting" in task.made_of
 
 
 def _is_copy(service: SimService) -> bool:

@@ -577,6 +577,7 @@ class _CheckSettings(Struct, rename="pascal"):
 
 
 class _ConfigAnswer(Struct, rename="pascal"):
+    entrypoint: list[str] | str | None = None
     healthcheck: _CheckSettings | None = None
     image: str = ""
     stop_signal: str = ""
@@ -631,6 +632,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
     state = answer.state
     running = answer.state.status == "running"
     health = state.health.status if state.health and running else ""
+    entry_point = answer.config.entrypoint
     return Container(
         id=answer.id,
         name=own_name([answer.name]),
@@ -650,6 +652,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
         failed_check=_failure_of(state.health.log[-1]) if state.health and state.health.log else "",
         check_retries=answer.config.healthcheck.retries if answer.config.healthcheck else 0,
+        entry_point=(entry_point,) if isinstance(entry_point, str) else tuple(entry_point or ()),
     )
 
 

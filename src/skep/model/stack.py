@@ -29,6 +29,12 @@ START_PERIOD_S = 300
 KEEPALIVE = {"net.ipv4.tcp_keepalive_time": "600"}
 """The sysctl that keeps idle connections open. IPVS, which is behind a service's address, forgets them after 900 s."""
 
+RELEASE_SUFFIX = "-release"
+"""The job of a service's `release` has the service's name with this end."""
+
+RELEASE_SHELL = ("/bin/sh", "-c")
+"""The first arguments of that job, if its command is a text."""
+
 ResolveImage = Literal["always", "changed", "never"]
 
 LeftField = Literal["image", "replicas"]

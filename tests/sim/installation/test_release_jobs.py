@@ -1,9 +1,13 @@
 """The job of `x-skep.release` runs its service's build."""
 
+import asyncio
+
 import pytest
 
 from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
+from skep.cli.terminal.errors import CommandError
+from skep.model.builds.build_record import image_of
 from tests.sim.installation.test_folder_stacks import Laptop, laptop
 from tests.sim.installation.test_no_build import SOURCE, Shop
 
@@ -36,3 +40,63 @@ def test_a_rolled_back_job_waits_for_a_new_build(shop: Shop) -> None:
     shop.release("three")
     assert shop.state("web-release") == ("three", "second")
     assert len(shop.swarm.services.named("shop_web-release").tasks) == 3
+
+
+# --- Entry points
+
+
+def deafen(shop: Shop, tag: str, *entry_point: str) -> None:
+    shop.swarm.services.deaf_entry_points[image_of("shop/web", tag)] = entry_point
+
+
+def job_runs(shop: Shop) -> bool:
+    return any(task.state == "running" for task in shop.swarm.services.named("shop_web-release").tasks)
+
+
+@pytest.mark.guard
+def test_a_job_that_never_starts_its_command_fails_until_it_does(shop: Shop) -> None:
+    shop.release("one")
+    deafen(shop, "two", "/bin/sh", "-lc")
+    for _ in range(2):
+        with pytest.raises(CommandError, match="the entry point `/bin/sh -lc` exited without starting it"):
+            shop.release("two")
+        assert shop.state("web") == shop.state("worker") == ("one", "first")
+    shop.release("three")
+    assert shop.state("web") == ("three", "first")
+
+
+def test_a_second_server_is_stopped_and_stays_down(shop: Shop) -> None:
+    shop.release("one")
+    shop.services["web"]["x-skep"]["release"] = "migrate"
+    shop.set("first")
+    deafen(shop, "two", "/start")
+    with pytest.raises(CommandError, match="`/start` had not started it after 120 s"):
+        shop.release("two")
+    shop.laptop.run(asyncio.sleep(120))
+    assert (job_runs(shop), shop.state("web")) == (False, ("one", "first"))
+    shop.services["web"]["x-skep"]["release"] = "exit 0"
+    shop.set("first")
+    shop.release("three")
+    assert shop.state("web") == ("three", "first")
+
+
+def test_a_failed_entry_point_is_named(shop: Shop) -> None:
+    shop.services["web"]["x-skep"]["release"] = "exit 2"
+    shop.set("first")
+    deafen(shop, "one", "app")
+    with pytest.raises(CommandError, match=r"`app` failed before it \(task: non-zero exit \(2\)\)"):
+        shop.release("one")
+
+
+def test_an_unreadable_log_fails_nothing(shop: Shop) -> None:
+    shop.swarm.services.has_logs = False
+    deafen(shop, "one", "/start")
+    shop.release("one")
+    assert shop.state("web") == ("one", "first")
+
+
+def test_a_list_runs_as_it_is(shop: Shop) -> None:
+    shop.services["web"]["x-skep"]["release"] = ["exit 0"]
+    shop.set("first")
+    shop.release("one")
+    assert shop.swarm.services.named("shop_web-release").spec["TaskTemplate"]["ContainerSpec"]["Args"] == ["exit 0"]

@@ -53,6 +53,7 @@ from skep.controller.workloads.swarm.failing_checks import FailingChecks
 from skep.controller.workloads.swarm.group_readiness import GroupReadiness
 from skep.controller.workloads.swarm.held_requests import RequestHolds
 from skep.controller.workloads.swarm.memory_kills import MemoryKills
+from skep.controller.workloads.swarm.release_commands import ReleaseCommands
 from skep.controller.workloads.swarm.stack_services import RecentImages, StackServices
 from skep.model.spec import Key, Kind
 
@@ -215,6 +216,7 @@ class Objects:
             core.catalog,
             timers,
             FailingChecks(core.node_engines.of_node, world.clock),
+            ReleaseCommands(core.node_engines.if_known, world.clock),
         )
         services = ServiceBackend(
             core.topology,

@@ -258,6 +258,7 @@ class Container:
     binds: the targets of its mounts that are no volumes. Empty in a list.
     failed_check: the output of its last health check, or else its exit code, if that has failed. Empty in a list.
     check_retries: the failed health checks in a row that make it unhealthy. 0 for Docker's default, and in a list.
+    entry_point: its own or its image's. Empty in a list.
     """
 
     id: str
@@ -279,6 +280,7 @@ class Container:
     failed_check: str = field(default="", repr=False, compare=False)
     binds: tuple[str, ...] = field(default=(), compare=False)
     check_retries: int = field(default=0, repr=False, compare=False)
+    entry_point: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
 
 KILLED_CODE = 137

@@ -78,6 +78,9 @@ _NULLABLE_PATHS = ("ContainerSpec.Init", "RestartPolicy.Delay")
 
 REPEATS_LABEL = "skep.repeats"
 """`GENERATION:COUNT`: how often skep has continued a release after a start that Docker failed by chance."""
+NEVER_RAN_LABEL = "skep.never-ran"
+"""The service label with the error of a release job whose command has never started."""
+
 RESTART_LABEL = "skep.restart"
 """On a service: the newest restart that has reached it. It is sent with the update that replaces the tasks."""
 
@@ -114,9 +117,12 @@ STALE_CANARY = "the canary of an earlier release is no longer needed"
 HANDOVER = "its next container must wait for the old one to end"
 RACED = "Docker failed to start a container by chance"
 SHELVED = "the stack was rolled back before this job had completed, so only a deploy runs it"
+NEVER_RAN = "its entry point has not started the release command"
 STARTED = "started after a stop"
 RESTARTED = "restarted by a user"
-LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY, HANDOVER, RACED, SHELVED})
+LEFT_SO = frozenset(
+    {INTERRUPTED, MOVED, DOUBLED, MISCOUNTED, FAILED, STALE_CANARY, HANDOVER, RACED, SHELVED, NEVER_RAN}
+)
 """Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 
 

@@ -26,6 +26,7 @@ from skep.planner.render.left_fields import with_left
 from skep.planner.render.overrides import as_written
 from skep.planner.render.service_spec import (
     NANOSECONDS,
+    NEVER_RAN_LABEL,
     RATIO_DIGITS,
     REPEATS_LABEL,
     RESTART_LABEL,
@@ -197,7 +198,7 @@ _UNORDERED = frozenset(
 """Lists whose order depends on the Docker client that wrote them."""
 
 _OWN_LABELS = frozenset(
-    {*LOGIN_LABELS, REPEATS_LABEL, RESTART_LABEL, UNDONE_LABEL}
+    {*LOGIN_LABELS, NEVER_RAN_LABEL, REPEATS_LABEL, RESTART_LABEL, UNDONE_LABEL}
     | {f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "spec_time")}
 )
 

@@ -1,19 +1,19 @@
 """Expands a service's `x-skep.release` to a job that runs before each new version, such as a migration.
 
-The job is an ordinary service of the project, which the others await. So the server knows nothing of this key.
+The job is an ordinary service of the project, which the others await. The server knows it only by its form: see
+`planner/stacks/release_commands.py`.
 """
 
 from collections.abc import Sequence
 
 from skep.model.docker.images import normal
+from skep.model.stack import RELEASE_SHELL, RELEASE_SUFFIX
 from skep.specs.compose.builds import ServiceBuild
 from skep.specs.compose.report import Place, Report
 from skep.specs.compose.shapes import EXTENSION, Context, Section, Shape, either, list_of, text
 from skep.specs.compose.yaml_tree import Node
 
 KEY = "release"
-
-_SHELL = ["/bin/sh", "-c"]
 
 _SHARED = (
     *("image", "entrypoint", "environment", "secrets", "configs", "volumes", "depends_on"),
@@ -25,7 +25,7 @@ _SHARED = (
 
 def _shell_command(node: Node, place: Place, context: Context) -> list[str]:
     line = text(node, place, context)
-    return [*_SHELL, line] if line.strip() else []
+    return [*RELEASE_SHELL, line] if line.strip() else []
 
 
 KEYS: dict[str, Shape] = {KEY: either(_shell_command, list_of(text))}
@@ -55,7 +55,7 @@ def release_job_names(project: Section) -> list[str]:
 
 
 def _job_name(service: str) -> str:
-    return f"{service}-{KEY}"
+    return service + RELEASE_SUFFIX
 
 
 def _has_release(name: str, service: Section, services: Section, report: Report) -> bool:

@@ -24,13 +24,14 @@ from skep.controller.state.image_digests import (
 )
 from skep.controller.state.specs import SpecCatalog
 from skep.controller.state.stack_history import current_deploy, stack_of
-from skep.controller.workloads.swarm import completions, shelved_jobs
+from skep.controller.workloads.swarm import completions, release_commands, shelved_jobs
 from skep.controller.workloads.swarm import status as service_status
 from skep.controller.workloads.swarm import undo as service_undo
 from skep.controller.workloads.swarm.actuator import ServiceActuator, Timers, drained_nodes, revives, service_named
 from skep.controller.workloads.swarm.backend import MarkOfLogin, Prepared, look_up_names, released_fields
 from skep.controller.workloads.swarm.failing_checks import FailingCheck, FailingChecks, longest_starting
 from skep.controller.workloads.swarm.group_images import GroupImages
+from skep.controller.workloads.swarm.release_commands import ReleaseCommands
 from skep.controller.workloads.swarm.stack_removals import UNDECIDED, StackRemovals
 from skep.controller.workloads.swarm.status import TaskCounts
 from skep.controller.workloads.swarm.workload import SLOT, ServiceWorkload
@@ -59,6 +60,7 @@ from skep.planner.render.service_spec import (
     MISCOUNTED,
     MONITOR_S,
     MOVED,
+    NEVER_RAN,
     RENEWED,
     SHELVED,
     UID_LABEL,
@@ -67,6 +69,7 @@ from skep.planner.render.service_spec import (
 )
 from skep.planner.render.stack_service import Difference, origin_of
 from skep.planner.stacks import brokers
+from skep.planner.stacks.release_commands import has_text_command
 from skep.planner.unsaved.fills import has_moved_database
 from skep.ports import Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument
@@ -229,6 +232,7 @@ class StackServices:
     timers: Timers
     """Shared with the backend, which drops those of a deleted service."""
     failing_checks: FailingChecks
+    commands: ReleaseCommands
 
     async def prepare(
         self, document: SpecDocument, record: Record, workload: ServiceWorkload, desired: Desired
@@ -286,7 +290,7 @@ class StackServices:
         desired = replace(_for_stack(desired, spec), fingerprint=fingerprint, hold=hold, needed=_is_needed(spec, stack))
         desired = _for_job(desired, workload, deploy, stack)
         actuator = StackServiceActuator(
-            workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks
+            workload, deploy, self.clusters, self.clock, self.rng, self.timers, self.failing_checks, self.commands
         )
         return Prepared(record, desired, actuator, missing)
 
@@ -460,10 +464,12 @@ class StackServiceActuator(ServiceActuator):
         rng: random.Random,
         timers: Timers,
         failing_checks: FailingChecks,
+        commands: ReleaseCommands,
     ) -> None:
         super().__init__(workload, clusters, clock, rng, timers)
         self._deploy = deploy
         self._failing_checks = failing_checks
+        self._commands = commands
 
     async def _find(self, engine: Engine, workload: ServiceWorkload) -> Service | None:
         if self._deploy.claimed:
@@ -517,15 +523,26 @@ class StackServiceActuator(ServiceActuator):
         observed = await super().observe(desired)
         if not (self._live and observed.members) or observed.deployed_elsewhere or desired.stopped or desired.removed:
             return observed
-        if self._deploy.is_shelved:
-            return replace(observed, members=(shelved_jobs.member_of(observed.members[0], *self._live),))
-        return replace(observed, drifted=brokers.unnamed_notice(self.workload.spec, *self._live) or observed.drifted)
+        [member] = observed.members
+        live, tasks = self._live
+        if release_commands.has_failed(live):
+            return replace(observed, members=(release_commands.as_failed(member, live),))
+        if member.fingerprint == desired.fingerprint != self.workload.completed_of:
+            member = await self._commands.judged(self.workload, member, live, tasks)
+        if self._deploy.is_shelved and NEVER_RAN not in member.drift:
+            return replace(observed, members=(shelved_jobs.member_of(member, live, tasks),))
+        notice = brokers.unnamed_notice(self.workload.spec, live, tasks)
+        return replace(observed, members=(member,), drifted=notice or observed.drifted)
+
+    def _stays_down(self, live: Service) -> bool:
+        """Whether it is a job that only a deploy or a retry starts, so that its bar is no user's stop."""
+        return self._deploy.is_shelved or release_commands.has_failed(live)
 
     def _request(self, live: Service, tasks: Sequence[Task]) -> str:
-        return "" if self._deploy.is_shelved else super()._request(live, tasks)
+        return "" if self._stays_down(live) else super()._request(live, tasks)
 
     def _needs_stop(self, live: Service, tasks: Sequence[Task]) -> bool:
-        return not (self._deploy.is_shelved and is_stopped(live.spec)) and super()._needs_stop(live, tasks)
+        return not (self._stays_down(live) and is_stopped(live.spec)) and super()._needs_stop(live, tasks)
 
     def _vanished(self, desired: Desired) -> Observed:
         observed = super()._vanished(desired)
@@ -649,6 +666,8 @@ class StackServiceActuator(ServiceActuator):
             return overrides.with_hostname(spec, hostname or brokers.NEW_HOSTNAME)
         if not workload.is_job:
             return spec
+        if has_text_command(workload.spec):
+            spec = overrides.with_first_line(spec)
         if overrides.inherits_check(spec) and not self._deploy.needs_check:
             image = await engine.image(image_of(spec))  # the manager may lack it
             spec = overrides.without_check(spec) if image is None or image.has_health_check else spec
@@ -658,8 +677,12 @@ class StackServiceActuator(ServiceActuator):
         await self._apply(desired.fingerprint, advance)
 
     async def _update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        _, engine = self._ready()
+        if NEVER_RAN in member.drift:
+            await advance(Phase.BEGUN)
+            await self._on_newest(engine, partial(release_commands.fail, engine, member.detail))
+            return
         if SHELVED in member.drift:
-            _, engine = self._ready()
             await advance(Phase.BEGUN)
             await self._on_newest(engine, partial(shelved_jobs.bar, engine))
             return
