@@ -13,6 +13,8 @@ from skep.specs.compose.reader import read_stack
 
 RELEASE = {"x-skep": {"release": "app migrate && app seed"}}
 WAITS = Dependency("web-release", "completed")
+WORKER = {"build": {"context": ".", "target": "worker"}}
+POSTGRES = {"volumes": ["data:/var/lib/postgresql/data"], "x-skep": {"database": "postgres"}}
 
 
 def read(*documents: dict[str, Any]) -> dict[str, StackService]:
@@ -66,17 +68,26 @@ def test_the_job_has_the_services_data_and_nothing_that_serves() -> None:
         ({"image": "shop:1", "depends_on": ["other"]}, {"image": "shop:1"}, False),
         ({"build": "."}, {"build": {"context": "."}}, True),
         ({"build": "."}, {"build": "./other"}, False),
+        ({"build": "."}, WORKER, True),
+        ({"build": "."}, {"build": {"context": "../shop/", "dockerfile": "Other"}}, True),
+        ({"build": "."}, {**WORKER, "depends_on": ["web-release"]}, True),
+        ({"build": ".", "depends_on": ["other"]}, WORKER, False),
+        ({"build": "."}, {**WORKER, "volumes": ["data:/data"]}, False),
+        ({"build": "."}, {**WORKER, "volumes": ["data:/data:ro", "/app/node_modules"]}, True),
+        ({"build": ".", "volumes": ["data:/data"]}, {**WORKER, "volumes": ["data:/files"]}, True),
+        ({"build": ".", "volumes": ["data:/data:ro"]}, {**WORKER, **POSTGRES}, False),
     ],
 )
-def test_each_service_with_the_image_waits(web: dict[str, Any], other: dict[str, Any], waits: bool) -> None:
-    services = read({"services": {"web": {**web, **RELEASE}, "other": other}})
+def test_each_service_with_the_image_or_source_waits(web: dict[str, Any], other: dict[str, Any], waits: bool) -> None:
+    services = read({"services": {"web": {**web, **RELEASE}, "other": other}, "volumes": {"data": {}}})
     assert container(services["web-release"])["Image"] == container(services["web"])["Image"]
     assert (WAITS in services["web"].depends_on, WAITS in services["other"].depends_on) == (True, waits)
 
 
-def test_two_jobs_of_one_image_take_turns() -> None:
-    shared = {"image": "shop:1", **RELEASE}
-    services = read({"services": {"web": shared, "worker": shared}})
+@pytest.mark.parametrize(("web", "worker"), [({"image": "shop:1"}, {"image": "shop:1"}), ({"build": "."}, WORKER)])
+def test_two_jobs_of_one_image_or_source_take_turns(web: dict[str, Any], worker: dict[str, Any]) -> None:
+    services = read({"services": {"web": web | RELEASE, "worker": worker | RELEASE}})
+    assert len(services["web"].depends_on) == len(services["worker"].depends_on) == 2
     assert (services["web-release"].depends_on, services["worker-release"].depends_on) == ((), (WAITS,))
 
 

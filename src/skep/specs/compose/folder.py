@@ -12,11 +12,12 @@ from skep.model.defaults import Defaults
 from skep.model.errors import Fault, InvalidError
 from skep.model.folder import BUILDS_FILE, ENV_SECRET, SECRETS, STACK_FILE_NAMES, STACKS, SUFFIX, env_secret_file
 from skep.model.spec import StackSpec
-from skep.model.stack import OnRollback, ServiceOptions, StackContents
+from skep.model.stack import OnRollback, ServiceOptions
 from skep.model.user_text import decode
 from skep.specs.compose.env_edits import EnvText
 from skep.specs.compose.host import Host, StackFolder
 from skep.specs.compose.reader import Stack, read_stack
+from skep.specs.compose.release_waits import with_needs
 from skep.specs.compose.sandbox_key import is_sandbox_file
 from skep.specs.parse import SourceFile, parse
 from skep.specs.short_forms import name_fault
@@ -184,7 +185,7 @@ def _read_stack(folder: str, entries: Collection[str], files: FolderFiles, clust
     stack = replace(stack, warnings=(*stack.warnings, *ignored))
     spec = StackSpec(name, stack.contents, cluster, resolve_image="changed")
     first_faults = tuple(_left_variable_faults(stack, file, files))
-    return FolderStack(file, stack, spec, _mark(name, stack.contents, files), first_faults=first_faults)
+    return FolderStack(file, stack, spec, _mark(stack, files), first_faults=first_faults)
 
 
 def _left_variable_faults(stack: Stack, file: str, files: FolderFiles) -> Iterator[Fault]:
@@ -227,13 +228,14 @@ def _variables_in(files: FolderFiles, secret: str) -> list[str] | None:
         return None
 
 
-def _mark(name: str, contents: StackContents, files: FolderFiles) -> str:
+def _mark(stack: Stack, files: FolderFiles) -> str:
     """The mark, which every release must derive alike. Otherwise an upgrade deploys the stack, and undoes a rollback.
 
-    So it leaves out the options that earlier releases did not take from the same files.
+    So it leaves out the options and waits that earlier releases did not take from the same files.
     """
+    contents = with_needs(stack.contents, stack.marked_needs)
     services = tuple(replace(one, options=_options_in_mark(one.options)) for one in contents.services)
-    text = request_text(StackSpec(name, replace(contents, services=services)))
+    text = request_text(StackSpec(stack.name, replace(contents, services=services)))
     return files.digest(text.encode())
 
 

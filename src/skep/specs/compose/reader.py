@@ -34,7 +34,8 @@ from skep.specs.compose.left_out_ports import leave_out_ports
 from skep.specs.compose.loader import Loader
 from skep.specs.compose.overrides import HiddenPath, warn_of_hidden_entries
 from skep.specs.compose.paths import ImpliedVolume, replace_paths
-from skep.specs.compose.release_jobs import add_release_jobs
+from skep.specs.compose.release_jobs import add_release_jobs, release_job_names
+from skep.specs.compose.release_waits import Needs, longer_needs, needs_of, with_needs
 from skep.specs.compose.releases import with_release_defaults
 from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.sample_values import warn_of_sample_values, with_samples
@@ -65,6 +66,7 @@ class Stack:
     files: the names of all files that it was read from.
     hidden_paths: the mounts under `!override` whose warning depends on the project's files.
     sample_warnings: the warnings that name published passwords. Commands print them last.
+    marked_needs: the dependencies that count for its mark, of the services that have got more.
     """
 
     name: str
@@ -78,6 +80,7 @@ class Stack:
     implied_volumes: tuple[ImpliedVolume, ...] = field(default=(), kw_only=True)
     hidden_paths: tuple[HiddenPath, ...] = field(default=(), kw_only=True)
     sample_warnings: tuple[Fault, ...] = field(default=(), kw_only=True)
+    marked_needs: Needs = field(default_factory=dict, kw_only=True)
     encrypted: EncryptedValues = field(default_factory=EncryptedValues, repr=False, compare=False)
     files: frozenset[str] = field(default=frozenset(), compare=False)
 
@@ -216,9 +219,10 @@ def _stack(project: Section, name: str | None, host: Host, loader: Loader, sourc
     if report.is_installed and not sandbox:
         sample_warnings = warn_of_sample_values(project, report)
         contents = with_samples(contents, project, report)
+    waits = longer_needs(contents, release_job_names(project), built)
     return Stack(
         namespace.stack,
-        contents,
+        with_needs(contents, waits),
         report.warnings(),
         project,
         frozenset(report.swarm_only),
@@ -230,6 +234,7 @@ def _stack(project: Section, name: str | None, host: Host, loader: Loader, sourc
         implied_volumes=implied_volumes,
         hidden_paths=hidden_paths,
         sample_warnings=sample_warnings,
+        marked_needs={name: needs for name, needs in needs_of(contents).items() if name in waits},
     )
 
 
