@@ -114,6 +114,7 @@ class VolumeUser:
     is_asked_anew: a user has just deployed it. Only that sets a label, so an upgrade of skep changes nothing.
     was_deployed: the volumes that its earlier deploys have mounted.
     replaces_tasks: tells whether `service` gives the live service new containers.
+    uid: that of its stored workload, if it has one.
     """
 
     spec: WorkloadSpec
@@ -124,6 +125,7 @@ class VolumeUser:
     is_asked_anew: bool
     was_deployed: Collection[str]
     replaces_tasks: Callable[[Service], bool] = lambda live: False
+    uid: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -607,7 +609,8 @@ class Pins:
             search = known_search(new, self.transfers.document(user.cluster, volume))
             if search is None or search.blocks_service:
                 return new
-        return pin_to(volume, found, labelled=True)
+        is_new = found.id in seen.lacks and not (seen.has or was_deployed)
+        return replace(pin_to(volume, found, labelled=True), new_for=user.uid if is_new else "")
 
     async def _policy_to_search(
         self, user: VolumeUser, volume: str, specs: Sequence[WorkloadSpec]

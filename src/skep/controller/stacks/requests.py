@@ -21,6 +21,7 @@ from skep.controller.stacks.admission import stack_faults, undecided_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.deliveries import contents_hash
 from skep.controller.stacks.failed_images import with_failed_images
+from skep.controller.stacks.first_starts import unstarted_database
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.network_changes import remove_replaced
 from skep.controller.stacks.objects import StackObjects, contents_of
@@ -468,6 +469,8 @@ class StackRequests:
         self, survey: StackSurvey, policy: StackPolicy, changed: Sequence[str], options: ApplyOptions
     ) -> tuple[bool, Remark | None]:
         """Like `_data_plan`, for a release whose policy asks for a set. `changed` are the services with new images."""
+        if database := await unstarted_database(survey, self.volumes.pins, self.services.observations.record):
+            return False, Remark(f"no backup comes first, because {database} is new, and has never been up")
         scope = await self._backup_scope(survey)
         failed = await self.failed_release(survey.before) if survey.before else None
         if failed and not await self._dumps_after_failure(survey, policy, scope):
@@ -591,6 +594,8 @@ class StackRequests:
         """Whether the stored deploy, which has not begun, needs a backup. Raises NotReadyError if that is unknown."""
         images = self._images(PLAIN)
         survey = await self.survey_of_deploy(document)
+        if await unstarted_database(survey, self.volumes.pins, self.services.observations.record):
+            return False
         services = await replace(self.services, images=images).plan(survey, resolve=resolves_tags(document))
         changed = await self._at_risk(survey, services, images)
         return bool(changed) and not await self._only_repeats(survey, services, changed)

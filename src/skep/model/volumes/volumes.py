@@ -73,6 +73,7 @@ class Pin:
     labelled: the node has the label. Otherwise skep has only seen the volume in use there.
     strayed_to: another node on which a service, `strayed_by`, has since written a volume of this name.
     exempt: why it gets no label: the node mounts it from elsewhere, or several nodes may each have a copy.
+    new_for: the uid of the workload for which it was pinned, if its node was seen to lack the volume then.
     """
 
     volume: str
@@ -85,6 +86,7 @@ class Pin:
     strayed_to: str = ""
     strayed_by: str = ""
     exempt: Literal["", "remote", "split"] = ""
+    new_for: str = ""
 
     @property
     def node_name(self) -> str:

@@ -70,7 +70,7 @@ class Release:
     def databases(self) -> list[str]:
         """The services that are database servers in any of these revisions."""
         revisions = (*self.since, self.before)
-        return sorted({name for services in revisions for name, spec in services.items() if _is_database(spec)})
+        return sorted({name for services in revisions for name, spec in services.items() if is_database(spec)})
 
 
 def _change(old: WorkloadSpec | None, new: WorkloadSpec) -> Change:
@@ -147,7 +147,7 @@ def _keeps_data(mount: Mount) -> bool:
     return bool(mount.source) and not (mount.read_only or mount.disposable or NO_DATA.fullmatch(mount.source))
 
 
-def _is_database(spec: WorkloadSpec) -> bool:
+def is_database(spec: WorkloadSpec) -> bool:
     """Whether the service is a database server, by its image, its `x-skep` or its mounts. Redis is none."""
     return is_database_server(spec.image) or bool(origin_of(spec).options.database or server_mounts(spec))
 

@@ -290,6 +290,7 @@ class ServiceBackend:
             is_asked_anew=workload.is_asked_anew,
             was_deployed={volume for one in earlier if isinstance(one, WorkloadSpec) for volume in kept_volumes(one)},
             replaces_tasks=partial(actuator.would_replace_tasks, fingerprint=desired.fingerprint),
+            uid=document.uid,
         )
         plan = await self._pins.plan(user)
         pins = plan.pins
