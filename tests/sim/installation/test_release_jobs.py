@@ -8,6 +8,7 @@ from skep.cli.install.release import ApiRelease
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.terminal.errors import CommandError
 from skep.model.builds.build_record import image_of
+from skep.planner.stacks.deploy import LONG_JOB_S
 from tests.sim.installation.test_folder_stacks import Laptop, laptop
 from tests.sim.installation.test_no_build import SOURCE, Shop
 
@@ -100,3 +101,62 @@ def test_a_list_runs_as_it_is(shop: Shop) -> None:
     shop.set("first")
     shop.release("one")
     assert shop.swarm.services.named("shop_web-release").spec["TaskTemplate"]["ContainerSpec"]["Args"] == ["exit 0"]
+
+
+# --- Jobs that do not end
+
+
+def hang(shop: Shop) -> None:
+    """Release a job that runs until the test ends it. The command gives up after its own time."""
+    shop.release("one")
+    shop.services["web"]["x-skep"]["release"] = "migrate"
+    shop.set("first")
+    command = shop.command(StackOptions(builds_again=True, named=["shop"], timeout_s=20))
+    command.preview([])
+    with pytest.raises(CommandError, match="not done after"):
+        shop.deliver(command, "two")
+
+
+def problems(shop: Shop) -> list[str]:
+    shop.laptop.run(asyncio.sleep(40))
+    return [problem["reason"] for problem in shop.laptop.get("/v1/overview")["problems"]]
+
+
+def test_a_long_job_is_a_problem_that_holds_no_command_and_runs_to_its_end(shop: Shop) -> None:
+    hang(shop)
+    assert "JobRunsLong" not in problems(shop)
+    shop.laptop.run(asyncio.sleep(LONG_JOB_S))
+    assert "JobRunsLong" in problems(shop)
+    rows = {row["slot"]: row["life"] for row in shop.laptop.get("/v1/stacks/shop")["members"]}
+    assert rows["web-release"] == "degraded"
+    shop.services["worker"]["labels"] = {"changed": "yes"}
+    shop.set("first")
+    with pytest.raises(CommandError, match="still running after 10 minutes: web-release\nOnly the wait has ended"):
+        shop.release("two")
+    assert (job_runs(shop), shop.state("web")) == (True, ("one", "first"))
+
+    async def finish() -> None:
+        shop.swarm.services.end("shop_web-release", 1, 0)
+
+    shop.laptop.run(finish())
+    assert (problems(shop), shop.state("web")) == ([], ("two", "first"))
+
+
+def test_a_corrected_job_replaces_a_long_one_that_a_rollback_has_left(shop: Shop) -> None:
+    hang(shop)
+    shop.roll_back()
+    assert "JobRunsLong" not in problems(shop)
+    shop.laptop.run(asyncio.sleep(LONG_JOB_S))
+    assert "JobRunsLong" in problems(shop)
+    shop.services["web"]["x-skep"]["release"] = "exit 0"
+    shop.set("first")
+    shop.release("three")
+    assert (problems(shop), shop.state("web")) == ([], ("three", "first"))
+
+
+@pytest.mark.guard
+def test_a_job_that_a_user_stops_lets_no_new_version_start(shop: Shop) -> None:
+    hang(shop)
+    shop.laptop.post("/v1/stacks/shop/stop", {"services": ["web-release"]})
+    shop.laptop.run(asyncio.sleep(60))
+    assert (job_runs(shop), shop.state("web")) == (False, ("one", "first"))

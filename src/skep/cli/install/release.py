@@ -25,10 +25,10 @@ from skep.cli.install.stacks.deploys import Delivered, deliver_stacks, refusal_l
 from skep.cli.install.stacks.options import StackOptions
 from skep.cli.install.stacks.plan import SAMPLES_HEADING, PendingPlan, StacksPlan, compare_stacks
 from skep.cli.install.stacks.server import StackServer, object_paths
-from skep.cli.responses import ExpectedServers, RevisionView, Status
+from skep.cli.responses import ExpectedServers, KeyView, RevisionView, Status
 from skep.cli.terminal.errors import CommandError, ServerRefusalError
 from skep.cli.terminal.output import plain, say, tell
-from skep.cli.waits.wait import Goal, wait_for
+from skep.cli.waits.wait import Goal, long_job_text, wait_for
 from skep.installation.deployer import ReleasePlan, Sections
 from skep.installation.folder import Folder
 from skep.installation.ignored import files_of
@@ -139,12 +139,14 @@ class ApiRelease:
     def _await_release(self, name: str) -> None:
         """Wait for a release that has outlived its command. Its result decides which builds the stack runs.
 
-        An error or a timeout is only a warning, because the server refuses a mix of builds.
+        An error, a timeout or a job that runs long ends only this wait, because the server refuses a mix of builds.
         """
 
         def is_deploying() -> bool:
             history = self._client.get(f"{path_of('stack', name)}/history", returns=list[RevisionView])
-            return bool(history) and history[0]["result"] == "deploying"
+            if not history or history[0]["result"] != "deploying":
+                return False
+            return not long_job_text(self._client.get(path_of("stack", name), returns=KeyView))
 
         polls = poll(self._client, is_deploying, say, deadline_s=time.monotonic() + self.options.timeout_s)
         try:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from typing import Protocol
 
 from skep.cli.connection.client import Client
-from skep.cli.connection.polling import POLL_S, poll, reject_stale
+from skep.cli.connection.polling import POLL_S, poll, reject_stale, wait_ended
 from skep.cli.responses import ChangeView, KeyView, MemberView, Status
 from skep.cli.terminal.board import STATUS, Board, active_board, drawing_board
 from skep.cli.terminal.errors import (
@@ -190,6 +190,7 @@ class Goal:
     is_release: the command has started a deploy of a stack. is_rollback: that deploy is a rollback.
     told: the notes of its plan, which the wait does not repeat.
     until_serving: it is enough that a stack's new version serves, although the server still watches it.
+    gives_way: other commands may wait for this one, so it does not wait for a job that runs long.
     """
 
     key: str
@@ -202,6 +203,7 @@ class Goal:
     is_rollback: bool = False
     told: tuple[str, ...] = ()
     until_serving: bool = False
+    gives_way: bool = False
 
 
 DELETIONS = frozenset({"removed", "freed"})
@@ -282,6 +284,7 @@ def wait_for(
                 break
             if any(line.failed for line in lines):
                 raise _failed_wait(client, wanted, views, lines, narrator, names_domains=names_domains)
+            _require_no_long_job(wanted, views)
             if urls.is_late:
                 raise _late_urls(client, wanted, views, urls)
         else:
@@ -292,6 +295,20 @@ def wait_for(
     _warn_if_degraded([goal for goal in wanted if not goal.gone], views)
     _warn_if_stopped(views[goal.key] for goal in wanted if not (goal.gone or goal.stopped))
     _tell_watches(wanted, views)
+
+
+def long_job_text(view: KeyView) -> str:
+    """Name the jobs that have held the stack's deploy up for long, or return ""."""
+    conditions = view["conditions"] if view["observedGeneration"] == view["generation"] else ()
+    return next((c["message"] for c in conditions if (c["type"], c["reason"]) == ("Waiting", "JobRunsLong")), "")
+
+
+def _require_no_long_job(wanted: Sequence[Goal], views: Mapping[str, KeyView]) -> None:
+    """Raise CommandError if a goal that `gives_way` waits for a job that runs long."""
+    for view in (views[goal.key] for goal in wanted if goal.gives_way and goal.key in views):
+        if jobs := long_job_text(view):
+            advice = f"The job and the deploy go on. See `skep logs {view['name']}`, and run `skep wait {view['key']}`."
+            raise wait_ended(plain(f"{view['key']} waits for a job that is {jobs}"), advice)
 
 
 def _late_urls(client: Client, wanted: Sequence[Goal], views: Mapping[str, KeyView], urls: UrlWait) -> CommandError:

@@ -46,6 +46,7 @@ from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepEr
 from skep.model.lifecycle import Stop
 from skep.model.phrases import UNDONE
 from skep.model.spec import Key, StackSpec, WorkloadSpec
+from skep.model.stack import awaited_jobs
 from skep.model.stack_backups.stack_transfers import StackTransferRecord
 from skep.model.state import Condition, Deploy, Record, ServiceImage
 from skep.model.unsaved import Fill
@@ -149,10 +150,15 @@ def _conditions_of(document: SpecDocument, record: Record) -> tuple[Condition, .
     return record.conditions if record.observed_generation == document.generation else ()
 
 
-def _is_untried(workload: SpecDocument, record: Record) -> bool:
-    """Whether the workload is stopped, and its newest template has never run, or has yet to run again."""
+def _is_untried(workload: SpecDocument, record: Record, *, is_awaited: bool) -> bool:
+    """Whether the workload is stopped, and its newest template has never run, or has yet to run again.
+
+    A job that `is_awaited` must have run to its end.
+    """
     if workload.fault or not stopped_by(workload):
         return False
+    if is_awaited and not record.ledger.completed:
+        return True
     awaits_rerun = workload.restarted is not None and workload.restarted.reruns_after(record.settled)
     return awaits_rerun or not record.settled or has_unsettled_template(workload, record)
 
@@ -410,8 +416,9 @@ class StackReconciler:
         has_vanished = any(
             one.vanished == workload.generation for workload, one in await self._written_workloads(document)
         )
-        untried = {name for name, one in owned.items() if _is_untried(one, records[name])}
         services = waiting_for_reruns(document, await self.owned.facts(document, cluster, owned, views))
+        jobs = awaited_jobs(service.depends_on for service in services)
+        untried = {name for name, one in owned.items() if _is_untried(one, records[name], is_awaited=name in jobs)}
         services = tuple(self._with_mishaps(one, document) if one.name in owned else one for one in services)
         generation, gated = self._gated.get(document.key, (0, OPEN))
         facts = StackFacts(
@@ -449,13 +456,15 @@ class StackReconciler:
         return await self._trials.judged(document, cluster, facts, release) if has_trial else facts
 
     def _with_mishaps(self, service: ServiceFacts, stack: SpecDocument) -> ServiceFacts:
-        """Add the events of the stack's newest deploy that may have cost the service some requests."""
+        """Add the age of the service's containers, and the events of the deploy that may have cost it requests."""
         if not stack.history:  # its document is damaged
             return service
         key = workload_key(stack.key.name, service.name)
+        tasks = self._workloads.tasks(key)
         return replace(
             service,
-            was_killed=_was_killed(self._workloads.tasks(key), stack),
+            running_s=min((task.since_s for task in tasks if task.runs), default=0.0),
+            was_killed=_was_killed(tasks, stack),
             hold_failure=self._trials.domains.hold_failure(key, stack.history[0].when_s),
         )
 
@@ -734,7 +743,7 @@ class StackReconciler:
         view = replace(key_view(document, record, None, now, self._errors.get(document.key, "")), cluster=cluster)
         counts = {name: spec.count for name, spec in wanted_workloads(document.spec, cluster).items()}
         deploy = deploy_view(await self._as_stored(document), facts, self._workloads.transfers(document.key.name))
-        return with_services(replace(view, deploy=deploy), facts, plan_stack(facts, now.wall_s), counts)
+        return with_services(replace(view, deploy=deploy), facts, plan_stack(facts, now.wall_s), counts, now.wall_s)
 
     async def _as_stored(self, document: SpecDocument) -> SpecDocument:
         """The document with its deploy as stored now. A request for a fresh view reads it before the reconcile."""

@@ -10,6 +10,7 @@ from skep.planner.explain.messages import halt_of
 from skep.planner.stacks.after_rollback import ways_out
 from skep.planner.stacks.before_release import saved_note
 from skep.planner.stacks.deploy import (
+    LONG_JOB_S,
     UP,
     ServiceFacts,
     ServiceState,
@@ -17,6 +18,7 @@ from skep.planner.stacks.deploy import (
     StackFacts,
     StackPlan,
     ready_count,
+    runs_long,
     trouble,
     wanted_count,
 )
@@ -24,13 +26,16 @@ from skep.store.documents import SpecDocument
 
 _ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING, ServiceState.STOPPING)
 
+_LONG_JOB = ServiceStatus(ServiceState.DEGRADED, f"still running after {LONG_JOB_S / 60:g} minutes")
 
-def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dict[str, int]) -> KeyView:
+
+def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dict[str, int], wall_s: float) -> KeyView:
     """Add the services to a stack's view. `counts` are their declared numbers of replicas.
 
     The view is as old as the oldest observation of its workloads.
     """
-    rows = [_row(view.name, one, plan.services[one.name], counts.get(one.name, 0)) for one in facts.services]
+    statuses = {**plan.services, **{one.name: _LONG_JOB for one in facts.services if runs_long(facts, one, wall_s)}}
+    rows = [_row(view.name, one, statuses[one.name], counts.get(one.name, 0)) for one in facts.services]
     rows += [_unmanaged_row(view.name, name) for name in facts.cluster.unmanaged]
     workloads = [one.view for one in facts.services if one.view and (one.declared or facts.removed)]
     troubled = {one.name for one in workloads if trouble(one)}

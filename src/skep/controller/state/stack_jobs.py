@@ -28,6 +28,11 @@ def is_kept(name: str, service: StackService | StackOrigin, history: Sequence[Re
     return service.options.rollback == "keep" or is_job(name, service, history)
 
 
+def was_awaited(name: str, history: Sequence[Revision]) -> bool:
+    """Whether any of these revisions waits for the service to complete."""
+    return any(name in stack_of(revision.spec).contents.awaited for revision in readable(history))
+
+
 def has_completed_since(target: Revision, workload: SpecDocument, record: Record) -> bool:
     """Whether the service has completed since this revision of its stack. That shows a job with any restart policy."""
     completed = revision_at(workload.history, record.completed_in)

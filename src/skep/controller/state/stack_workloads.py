@@ -101,7 +101,8 @@ class OwnedWorkloads:
             generation = stored.owner.generation if stored and stored.owner else 0
             failure = stored.owner.failure if stored and stored.owner and generation == stack.generation else ""
             is_dropped = name in current_deploy(stack).dropped
-            if stored and current_deploy(stack).may_keep(name) and is_kept(stored, stack):
+            stays = stored is not None and current_deploy(stack).may_keep(name) and is_kept(stored, stack)
+            if stays:
                 generation = stack.generation  # Writing it again would retry a failed job.
             facts.append(
                 ServiceFacts(
@@ -117,6 +118,7 @@ class OwnedWorkloads:
                     stop=stored.stopped if stored and not stored.removed else None,
                     restored_after=failure,
                     is_kept_job=name in current_deploy(stack).kept_jobs,
+                    was_awaited=stays and stack_jobs.was_awaited(name, stack.history),
                     is_dropped=is_dropped,
                     former_dependants=_former_dependants(stack, name) if is_dropped else frozenset(),
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),

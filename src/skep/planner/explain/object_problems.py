@@ -285,6 +285,8 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         # The advice about a rollback's data depends on whether the old version works, so it waits for that.
         if reason != "DataNotRolledBack" or "RollingBack" not in stated:
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
+    if "JobRunsLong" in stated:
+        yield _problem(facts, "JobRunsLong", SIDE_RULES["JobRunsLong"], stated["JobRunsLong"])
     for reason in (
         "RollFailed",
         "RemovedElsewhere",

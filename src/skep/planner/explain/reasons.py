@@ -255,6 +255,13 @@ SIDE_RULES = {
         "skep stack history {name}",
         "",
     ),
+    "JobRunsLong": Rule(
+        AT_ONCE,
+        "a job has not ended",
+        "Read its output. If it hangs, correct it and {to_release}: the new job replaces it.",
+        "skep logs {name}",
+        "skep lets it run",
+    ),
     "JobsUndone": Rule(
         NEVER,
         "a restore has undone the work of jobs",

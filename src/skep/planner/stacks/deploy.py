@@ -31,6 +31,7 @@ PREPARING = "Preparing"
 DEPLOY_HELD = "DeployHeld"
 FILL_FAILED = "FillFailed"
 JOBS_UNDONE = "JobsUndone"
+JOB_RUNS_LONG = "JobRunsLong"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
@@ -44,6 +45,9 @@ TOLERATED_S = {
 
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
+
+LONG_JOB_S = 600.0
+"""A job that has run for this long is a problem. skep never ends it for that: it may be a large migration."""
 
 STEADY_AGE_S = 2.0
 """The age up to which an observation from before a service's turn shows that it is ready."""
@@ -95,6 +99,8 @@ class ServiceFacts:
     is_kept_job: this deploy is a rollback that does not depend on its result.
     was_killed: since this deploy began, Docker has killed a container that did not stop in time.
     hold_failure: why its requests may not have waited through this deploy, although the plan expected that.
+    was_awaited: this deploy keeps it, and an earlier one has waited for it to complete.
+    running_s: the time since which its oldest container has run, or 0 if that is unknown.
     is_dropped: as in `Deploy.dropped`. It then stays until its `former_dependants` run without it.
     """
 
@@ -114,6 +120,8 @@ class ServiceFacts:
     is_kept_job: bool = False
     was_killed: bool = False
     hold_failure: str = ""
+    was_awaited: bool = False
+    running_s: float = 0.0
     is_dropped: bool = False
     former_dependants: frozenset[str] = frozenset()
 
@@ -276,7 +284,8 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
             remove=tuple(service.name for service in leaving if service.view and not service.view.removed),
             remove_unmanaged=unmanaged,
         )
-    return replace(plan, conditions=tuple(_dated(one, facts, wall_s) for one in _conditions(facts, plan)))
+    conditions = (*_conditions(facts, plan), *_long_job_conditions(facts, wall_s))
+    return replace(plan, conditions=tuple(_dated(one, facts, wall_s) for one in conditions))
 
 
 # --- Services
@@ -608,6 +617,25 @@ def _restored_conditions(facts: StackFacts) -> Iterator[Condition]:
     if not facts.restores and not all(view and view.name in never_started for view in views):
         message = f"{restored}. The failed release may have migrated data. {facts.backup_note}"
         yield Condition(ConditionType.DATA_NOT_ROLLED_BACK, True, "DataMayBeMigrated", message)
+
+
+def runs_long(facts: StackFacts, service: ServiceFacts, wall_s: float) -> bool:
+    """Whether it is a job that this deploy awaits or keeps, and that has run for LONG_JOB_S."""
+    view = service.view
+    if view is None or not view.current or view.outdated or view.stopped or not _is_observed(view):
+        return False
+    is_job = service.was_awaited or _is_awaited_job(service.name, facts.services)
+    is_reached = service.declared and service.generation == facts.generation
+    return is_job and is_reached and wall_s - (service.running_s or service.written_s) >= LONG_JOB_S
+
+
+def _long_job_conditions(facts: StackFacts, wall_s: float) -> Iterator[Condition]:
+    """The condition of the jobs that run long. Its type is Waiting if they hold the deploy up."""
+    if jobs := [service for service in facts.services if runs_long(facts, service, wall_s)]:
+        is_awaited = not (facts.succeeded or all(job.was_awaited for job in jobs))
+        kind = ConditionType.WAITING if is_awaited else ConditionType.DRIFTED
+        names = ", ".join(job.name for job in jobs)
+        yield Condition(kind, True, JOB_RUNS_LONG, f"still running after {LONG_JOB_S / 60:g} minutes: {names}")
 
 
 def removal_block(stack: str) -> str:

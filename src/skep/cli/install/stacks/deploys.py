@@ -130,7 +130,7 @@ class _Deploys:
     def finish(self, stack: FolderStack, goal: Goal) -> None:
         """Wait for a deploy. Until its success is recorded, every install deploys and waits again."""
         with self.noting_failure(""):
-            goal = replace(goal, until_serving=self._server.options.no_watch)
+            goal = replace(goal, until_serving=self._server.options.no_watch, gives_way=True)
             wait_for(self._client, [goal], self._timeout_s, names_domains=False, narrator=self._steps)
             self.with_retries(lambda: self._server.confirm(stack))
 
