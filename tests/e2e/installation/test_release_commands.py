@@ -1,4 +1,4 @@
-"""`release` under each kind of entry point. A counter in PostgreSQL shows that it has run once, or the deploy fails."""
+"""A `release` runs once or fails its deploy: under each kind of entry point, for each build, and at any length."""
 
 import json
 import shutil
@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.docker.node_image import Entry
-from tests.e2e.laptop import laptop
+from skep.docker.node_image import EXAMPLE_IMAGE, Entry
+from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.site.installation import Site, installed_site
 from tests.e2e.waiting import eventually
 from tests.engines import postgres
@@ -15,7 +15,7 @@ from tests.engines.host import HostEngine
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow, pytest.mark.timeout(1800)]
 
-COUNT = 'psql -h db -U postgres -c "create table if not exists runs (tag text); insert into runs values (\'$$TAG\')"'
+COUNT = "psql -h db -U postgres -c \"create table if not exists runs (tag text); insert into runs values ('$$TAG')\""
 
 SCRIPTS = {
     "load": 'set -x\nexport PGPASSWORD="$(cat /run/secrets/password)"\nexec "$@"',
@@ -38,11 +38,21 @@ def site(host_engine: HostEngine) -> Iterator[Site]:
             entries = [*postgres.client_entries(), *scripts]
             site.internet.publish(host_engine.import_image(f"example/album:{tag}", entries, *settings))
         shutil.rmtree(computer.folder / "stacks/shop")
+        computer.add_buildx()
+        start_slow_job(site)
         yield site
 
 
-def write(site: Site, tag: str, release: object = COUNT) -> None:
-    """Only the entry point of the tag `load` gives the job the database's password."""
+def start_slow_job(site: Site) -> None:
+    """Its ten minutes pass during the other tests. It ends once its container has the file /done."""
+    release = "until test -e /done; do sleep 1; done"
+    web = {"image": "example/album:none", "deploy": {"endpoint_mode": "dnsrr"}, "x-skep": {"release": release}}
+    site.laptop.write("stacks/slow/compose.yaml", json.dumps({"services": {"web": web}}))
+    site.laptop.skep("stack", "deploy", "-c", "stacks/slow/compose.yaml", "slow", "--resolve-image", "changed")
+
+
+def write(site: Site, tag: str, release: object = COUNT, **db: object) -> None:
+    """Only the entry point of the tag `load` gives the job the database's password. `db` are further keys."""
     password = {} if tag == "load" else {"PGPASSWORD": "of-the-album"}
     services = {
         "db": {
@@ -50,6 +60,7 @@ def write(site: Site, tag: str, release: object = COUNT) -> None:
             "environment": {"POSTGRES_PASSWORD_FILE": "/run/secrets/password"},
             "volumes": ["data:/var/lib/postgresql/data"],
             "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "2s", "start_period": "3m"},
+            **db,
         },
         "web": {
             "image": f"example/album:{tag}",
@@ -64,7 +75,6 @@ def write(site: Site, tag: str, release: object = COUNT) -> None:
         "services": {name: service | shared for name, service in services.items()},
         "volumes": {"data": None},
         "secrets": {"password": {"file": "password"}},
-        "x-skep": {"backup": False},
     }
     site.laptop.write("stacks/album/password", "of-the-album")
     site.laptop.write("stacks/album/compose.yaml", json.dumps(file))
@@ -86,9 +96,13 @@ def images(site: Site) -> list[str]:
 
 def test_the_command_runs_once_or_the_deploy_says_why_not(site: Site) -> None:
     with site.laptop.explaining_failures():
-        for tag in ("none", "load"):
-            write(site, tag)
-            deploy(site)
+        write(site, "none", command=["postgres", "-c", "nonsense=1"])
+        site.laptop.skep("stack", "deploy", "-c", "stacks/album/compose.yaml", "album", "--resolve-image", "changed")
+        eventually(lambda: "Failed" in site.data_host.call("docker service ps album_db").stdout, True)
+        write(site, "none")
+        assert "album_db is new, and has never been up" in deploy(site)
+        write(site, "load")
+        assert "to offsite" in deploy(site)
         assert runs(site) == ["none", "load"]
 
         write(site, "shell")
@@ -115,4 +129,46 @@ def test_the_command_runs_once_or_the_deploy_says_why_not(site: Site) -> None:
         write(site, "load")
         deploy(site)
         assert (runs(site), images(site)) == (["none", "load", "shell", "load"], ["example/album:load"])
+        site.check_logs()
+
+
+def write_gallery(laptop: Laptop, version: str, release: str) -> None:
+    """A `web` with a release, and a `worker` with another target of the same source."""
+    stages = (f"FROM {EXAMPLE_IMAGE} AS {name}\nCOPY version /{name}\n" for name in ("worker", "web"))
+    laptop.write("../gallery/Dockerfile", "".join(stages))
+    laptop.write("../gallery/version", version)
+    shared = {"command": "sleep 1d", "init": True, "deploy": {"endpoint_mode": "dnsrr"}}
+    services = {
+        "web": {"build": "../../../gallery", "x-skep": {"release": release}, **shared},
+        "worker": {"build": {"context": "../../../gallery", "target": "worker"}, **shared},
+    }
+    laptop.write("stacks/gallery/compose.yaml", json.dumps({"services": services}))
+
+
+def gallery_versions(site: Site) -> list[str]:
+    read = "docker exec $(docker ps -qf 'name=gallery_{0}[.]') cat /{0}"
+    return [site.data_host.run(read.format(name)).strip() for name in ("web", "worker")]
+
+
+def test_a_worker_with_another_target_waits_for_the_job(site: Site) -> None:
+    with site.laptop.explaining_failures():
+        write_gallery(site.laptop, "one", "true")
+        site.laptop.skep("deploy", "gallery", "--yes")
+        worker = site.data_host.docker("ps", "--quiet", "--filter=name=gallery_worker")
+        write_gallery(site.laptop, "two", "sleep 10; exit 3")
+        assert "non-zero exit (3)" in site.laptop.skep("deploy", "gallery", "--yes", exits=1)
+        assert site.data_host.docker("ps", "--quiet", "--filter=name=gallery_worker") == worker
+        assert gallery_versions(site) == ["one", "one"]
+
+
+def test_a_long_job_is_a_problem_that_holds_no_deploy(site: Site) -> None:
+    laptop = site.laptop
+    with laptop.explaining_failures():
+        job = site.data_host.docker("ps", "--quiet", "--filter=name=slow_web-release")
+        eventually(lambda: "a job has not ended" in laptop.skep("status", exits=None), True, within_s=660, poll_s=20)
+        assert "Only the wait has ended" in laptop.skep("deploy", "slow", "--yes", exits=1)
+        assert "skep: starting the release command" in laptop.skep("logs", "slow")
+        site.data_host.docker("exec", job, "touch", "/done")
+        laptop.skep("wait", "stack/slow")
+        assert "slow_web.1" in site.data_host.docker("ps")
         site.check_logs()

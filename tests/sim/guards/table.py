@@ -49,7 +49,10 @@ compose_rules             a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  #  #  
 outdated_failed_build     a  a  a  a  n  n  a  a  a  a  f  #  B  S  S  S  B  B  S  S  S  x  x
 failed_release            #  u  #  #  #  #  #  #  #  t  f  #  e  #  e  e  e  e  e  e  #  x  x
 undone_jobs               #  u  #  #  J  n  c  i  i  t  f  #  #  #  #  #  #  #  w  w  J  x  x
+release_command           a  a  a  a  J  #  a  a  a  a  f  #  #  #  #  #  #  #  w  w  J  x  x
+other_build_waits         a  a  a  a  J  n  a  a  a  a  f  #  #  #  #  D  #  #  w  w  J  x  x
 backup_before_release     a  a  a  a  n  n  a  a  a  a  #  #  #  #  #  #  b  b  w  w  T  x  x
+volume_from_before        a  a  a  a  n  n  a  a  a  a  f  #  #  #  #  #  b  b  w  w  T  x  x
 no_backup                 a  a  a  a  n  #  a  a  a  a  f  #  #  #  #  #  b  b  w  w  T  x  x
 paused_site               #  #  #  #  v  #  #  #  #  v  #  #  #  #  #  #  b  b  w  w  T  x  x
 host_folder               a  a  a  a  O  R  a  a  a  a  f  #  #  #  #  #  #  #  w  w  T  x  x
@@ -89,6 +92,7 @@ REASONS = {
     "1": "A sandbox runs one replica of each service.",
     "A": "Only the commands on a folder turn a `./path` into a volume.",
     "B": "The command builds the changed source, and so sends no outdated build.",
+    "D": "The files of a request can have no `build`.",
     "F": "A rollback begins no fill.",
     "I": "An install deploys nothing while any stack has errors.",
     "J": "The road runs no job.",

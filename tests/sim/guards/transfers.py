@@ -2,9 +2,13 @@
 
 import shutil
 from copy import deepcopy
+from pathlib import Path
 
 from skep.controller.volume_backups.searches import FRESH_S
+from skep.model.builds.build_record import BuildRecord, encode_records, image_of
 from skep.model.disks.disks import DiskUse
+from skep.model.docker.engine import Volume
+from skep.model.folder import BUILDS_FILE
 from tests.fakes.restic import Content, SimSnapshot
 from tests.sim.guards import roads
 from tests.sim.guards.checks import agreed, passes, refused
@@ -58,6 +62,58 @@ def undone_jobs(site: Site, road: Road) -> None:
     site.web["environment"] = {"NEXT": "release"}
     passes(site, deploy)
     assert {task.id for task in job.tasks} - ran
+
+
+def release_command(site: Site, road: Road) -> None:
+    """The entry point of the new image exits with code 0, and never starts the migration."""
+    if road is roads.REBUILD:
+        site.lose_all_hosts()
+    site.swarm.services.deaf_entry_points["web:3"] = ("/start",)
+    site.web.update({"image": "web:3", "x-skep": {"release": "exit 0"}})
+    outcome = road.take(site, *(["--images folder"] if road is roads.REBUILD else []))
+    assert "the entry point `/start` exited without starting it" in outcome.told
+    assert not outcome.has_succeeded
+    assert site.images(f"{site.name}_web") == ([] if road is roads.REBUILD else ["web:2"])
+
+
+def other_build_waits(site: Site, road: Road) -> None:
+    """The migration fails, so a worker with another target of the same source does not start."""
+    app = {"build": "../../../shop", "x-skep": {"release": "exit 1"}}
+    site.file["services"] |= {"app": app, "worker": {"build": {"context": "../../../shop", "target": "worker"}}}
+    if road is roads.PUSH:
+        _record_builds(site, "shop/app", "shop/worker")
+    elif road is roads.STACK_DEPLOY:  # it builds nothing
+        assert not roads.DEPLOY.take(site).has_succeeded
+        app["environment"] = {"TRY": "again"}
+    outcome = road.take(site)
+    assert not outcome.has_succeeded
+    assert "service app-release" in outcome.told
+    started = site.sim.world.probes.files.containers.values()
+    assert not any(container.image.rpartition(":")[0].endswith("/worker") for container in started)
+
+
+def _record_builds(site: Site, *names: str) -> None:
+    """Leave the record and the images of a `skep build`."""
+    record = BuildRecord("b1", "", False, "", "", "2026-01-01T00:00:00Z")
+    Path(BUILDS_FILE).write_bytes(encode_records(dict.fromkeys(names, record)))
+    for host in site.admin.engines:
+        host.images.update({image_of(name, record.tag): f"sha256:{name}" for name in names})
+
+
+def volume_from_before(site: Site, road: Road) -> None:
+    """A database has never been up. Its repair waits for a backup only if its volume was there before."""
+    site.swarm.services.unhealthy_images[FAILING] = "no response"
+    site.db["healthcheck"] = {"test": "pg_isready", "start_period": "1h"}
+    site.file["services"] = {"db": site.db}
+    site.other_host().volumes["wiki_data"] = Volume("wiki_data", {}, 0.0)
+    for name in ("blog", "wiki"):
+        site.name = name
+        site.db["image"] = FAILING
+        assert not site.deploy("--timeout 20s", stack=name).has_succeeded
+        site.db["image"] = "postgres:16"
+        passes(site, road)
+        is_saved = any(f"{name}_data" in snapshot.path for snapshot in site.restic.repository.snapshots)
+        assert is_saved == (name == "wiki")
 
 
 def backup_before_release(site: Site, road: Road) -> None:
