@@ -51,6 +51,17 @@ def test_the_stored_format_gives_the_image_without_a_context(secrets: Secrets) -
     assert json.loads(encode_records(decode_records(STORED.encode()))) == json.loads(STORED)
 
 
+def test_the_wait_of_another_target_is_no_part_of_the_mark(secrets: Secrets) -> None:
+    """0.9.0 let such a worker wait as little as one from another source."""
+    stacks = []
+    for context in ("../../../shop", "../../../other"):
+        worker = f"  worker:\n    build: {{context: {context}, target: worker}}\n"
+        write(FILE, built("../../../shop") + "    x-skep: {release: migrate}\n" + worker)
+        stacks.append(read(secrets))
+    assert [len(stack.spec.contents.services[-1].depends_on) for stack in stacks] == [1, 0]
+    assert stacks[0].mark == stacks[1].mark
+
+
 def test_a_plan_has_no_note_about_a_first_build(secrets: Secrets) -> None:
     [build] = read(secrets).stack.builds
     assert plan_note(Spread("prod"), build.image) == ""

@@ -7,16 +7,19 @@ a job whose log lacks that line has failed. A log that may have lost its start p
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from skep.model.docker.engine import Task
 from skep.model.errors import shortened
+from skep.model.logs.logs import SECOND_NS, LogLine
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import RELEASE_SHELL, RELEASE_SUFFIX
-from skep.specs.hidden_values import HiddenValues
 
 ENTRY_POINT_S = 120.0
 """How long an entry point may work before it starts the command. Many wait for their database."""
+
+EARLY_S = 5.0
+"""A log whose oldest line is this close to its container's start has not been rotated."""
 
 _SHOWN_MAX = 120
 
@@ -29,9 +32,19 @@ def has_text_command(spec: WorkloadSpec) -> bool:
     return is_job and spec.args[:-1] == RELEASE_SHELL
 
 
-def not_started(spec: WorkloadSpec, entry_point: Sequence[str], task: Task) -> str:
-    """The error of a job whose log lacks the line. Secret values are hidden before the entry point is cut."""
-    shown = shortened(HiddenValues.of(spec).removed_from(" ".join(map(_quoted, entry_point))), _SHOWN_MAX)
+def may_be_rotated(before: LogLine | None, now: LogLine | None, started_s: float) -> bool:
+    """Whether a log may have lost its start, by its oldest line at the last read and now.
+
+    The first read has no such past, and gives the time at which the container has started.
+    """
+    if started_s and now:
+        return now.time_ns / SECOND_NS - started_s > EARLY_S
+    return before is not None and not before.unfinished and before != now
+
+
+def not_started(entry_point: Sequence[str], task: Task, hide: Callable[[str], str]) -> str:
+    """The error of a job whose log lacks the line. `hide` removes secret values before the entry point is cut."""
+    shown = shortened(hide(" ".join(map(_quoted, entry_point))), _SHOWN_MAX)
     if task.state == "running":
         end = f"had not started it after {ENTRY_POINT_S:g} s, so skep has stopped the job"
     elif task.state == "failed":

@@ -14,15 +14,16 @@ from skep.controller.workloads.swarm.workload import ServiceWorkload
 from skep.model.docker.engine import Container, Node, Service, Task
 from skep.model.errors import SkepError, StaleTermError, UnavailableError
 from skep.model.json import JsonObject, object_at
-from skep.model.logs.logs import SECOND_NS, LogLine, LogOptions
+from skep.model.logs.logs import LogLine, LogOptions
 from skep.model.state import Health, Member
 from skep.model.swarm.service_stop import with_bar
 from skep.model.swarm.service_update import last_tasks
 from skep.planner.render.overrides import FIRST_LINE, prints_first_line
 from skep.planner.render.service_spec import NEVER_RAN, NEVER_RAN_LABEL
-from skep.planner.stacks.release_commands import ENTRY_POINT_S, not_started
+from skep.planner.stacks.release_commands import ENTRY_POINT_S, may_be_rotated, not_started
 from skep.ports import Clock, Engine, StreamsLogs, can
 from skep.service_updates import send_update
+from skep.specs.hidden_values import HiddenValues
 from skep.system.logs import log
 
 READ_S = 5.0
@@ -33,13 +34,10 @@ AGAIN_S = 2.0
 PATIENCE_S = 30.0
 """How long a completed job waits for an engine that does not respond."""
 
-EARLY_S = 5.0
-"""A log whose oldest line is this close to its container's start has not been rotated."""
-
 
 @dataclass(slots=True)
 class _Watch:
-    """What is known about the log of one task. Times are monotonic.
+    """The state of the search in one task's log. Times are monotonic.
 
     has_passed: the log has the line, or cannot tell.
     container, oldest: set by the first read without the line, and by the first that finds any other.
@@ -115,10 +113,10 @@ class ReleaseCommands:
         watch.container = container = watch.container or await engine.container(task.container_id)
         if container is None or not (container.started_s and container.entry_point):
             watch.has_passed = True  # its shell is missing, and Swarm's error says so
-        elif _may_be_rotated(watch.oldest, oldest, container if is_first else None):
+        elif may_be_rotated(watch.oldest, oldest, container.started_s if is_first else 0.0):
             _give_up(workload, watch, "it may have been rotated")
         elif self._is_final(task, watch):
-            watch.error = not_started(workload.spec, container.entry_point, task)
+            watch.error = not_started(container.entry_point, task, HiddenValues.of(workload.spec).removed_from)
         watch.oldest = oldest
 
     def _is_final(self, task: Task, watch: _Watch) -> bool:
@@ -139,13 +137,6 @@ async def _search(engine: Engine, container: str) -> tuple[bool, LogLine | None]
             if any(FIRST_LINE in line.text for line in batch):
                 return True, oldest
     return False, oldest
-
-
-def _may_be_rotated(before: LogLine | None, now: LogLine | None, unwatched: Container | None) -> bool:
-    """Whether a log may have lost its start, by its oldest lines. `unwatched` is the container at the first read."""
-    if unwatched and now:
-        return now.time_ns / SECOND_NS - unwatched.started_s > EARLY_S
-    return before is not None and not before.unfinished and before != now
 
 
 def _give_up(workload: ServiceWorkload, watch: _Watch, cause: str) -> None:
