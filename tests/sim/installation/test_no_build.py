@@ -272,8 +272,10 @@ def test_a_wait_without_a_result_warns(
     monkeypatch.setattr("skep.cli.install.release.time", vars(polling)["time"])  # the virtual clock
     get = shop.laptop.get
 
-    def told(history: Mock) -> str:
+    def told(history: Mock, *conditions: dict[str, str]) -> str:
         def answer(path: str, *more: Any, **_: Any) -> Any:
+            if path == "/v1/stacks/shop":
+                return {"generation": 1, "observedGeneration": 1, "conditions": conditions}
             return history(path) if path.endswith("/history") else get(path, *more)
 
         monkeypatch.setattr(shop.laptop, "get", answer)
@@ -285,6 +287,8 @@ def test_a_wait_without_a_result_warns(
     assert "has ended: damaged" in told(Mock(side_effect=CommandError("damaged")))
     assert "has not ended" in told(Mock(return_value=[{"result": "deploying"}]))
     assert "has not ended" not in told(Mock(side_effect=[[{"result": "deploying"}], [{"result": "failed"}]]))
+    long_job = {"type": "Waiting", "reason": "JobRunsLong", "message": "still running"}
+    assert "waiting" not in told(Mock(return_value=[{"result": "deploying"}]), long_job)
 
 
 @pytest.mark.parametrize(
