@@ -307,7 +307,8 @@ def _require_no_long_job(wanted: Sequence[Goal], views: Mapping[str, KeyView]) -
     """Raise CommandError if a goal that `gives_way` waits for a job that runs long."""
     for view in (views[goal.key] for goal in wanted if goal.gives_way and goal.key in views):
         if jobs := long_job_text(view):
-            advice = f"The job and the deploy go on. See `skep logs {view['name']}`, and run `skep wait {view['key']}`."
+            commands = f"See `skep stack logs {view['name']}`, and run `skep wait {view['key']}`."
+            advice = f"The job and the deploy go on. {commands}"
             raise wait_ended(plain(f"{view['key']} waits for a job that is {jobs}"), advice)
 
 

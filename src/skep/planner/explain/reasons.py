@@ -259,7 +259,7 @@ SIDE_RULES = {
         AT_ONCE,
         "a job has not ended",
         "Read its output. If it hangs, correct it and {to_release}: the new job replaces it.",
-        "skep logs {name}",
+        "skep stack logs {name}",
         "skep lets it run",
     ),
     "JobsUndone": Rule(
