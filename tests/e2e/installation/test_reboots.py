@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -142,10 +143,11 @@ def test_a_reboot_loses_no_file_and_completes_no_task(stacks: dict[str, Notes], 
         computer.skep("stack", "retry", schema, "--wait")
         assert host.run(f"cat {log_of(schema)}/runs").split() == ["began", "began", "ended"]
 
-        notes.ask("/uploads?0")
-        notes.add_mounts("web", " ".join(computer.skep("restart", store, "web", exits=1).split()))
+        # The uploads came just before the reboot, so only the kept container has any.
+        eventually(lambda: len({*re.findall(r"`[\w-]+:/[^`]+`", notes.advice("web"))}), 2, poll_s=3)
+        notes.add_mounts("web", notes.advice("web"))
         notes.deploy("--fill", f"{store}_web-database={first['web']}")
-    assert (notes.rows("/sqlite") >= set(rows), notes.rows("/uploads") >= {0, *uploads}) == (True, True)
+    assert (notes.rows("/sqlite") >= set(rows), notes.rows("/uploads") >= set(uploads)) == (True, True)
     eventually(lambda: kept(host), {first["worker"]})
 
 
