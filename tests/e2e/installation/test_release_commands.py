@@ -164,10 +164,10 @@ def test_a_worker_with_another_target_waits_for_the_job(site: Site) -> None:
 def test_a_long_job_is_a_problem_that_holds_no_deploy(site: Site) -> None:
     laptop = site.laptop
     with laptop.explaining_failures():
-        job = site.data_host.docker("ps", "--quiet", "--filter=name=slow_web-release")
         eventually(lambda: "a job has not ended" in laptop.skep("status", exits=None), True, within_s=660, poll_s=20)
         assert "See `skep stack logs slow`" in laptop.skep("deploy", "slow", "--yes", exits=1)
         assert "skep: starting the release command" in laptop.skep("stack", "logs", "slow")
+        [job] = site.data_host.docker("ps", "--all", "--quiet", "--filter=name=slow_web-release").split()
         site.data_host.docker("exec", job, "touch", "/done")
         laptop.skep("wait", "stack/slow")
         assert "slow_web.1" in site.data_host.docker("ps")
