@@ -46,8 +46,8 @@ def test_a_first_install_takes_a_screen_for_its_plan_and_one_after_it(site: Scre
     for fact in ("Hosts 10.8.0.1, 10.8.0.2, 10.8.0.3:", "Managers get root", NO_VOLUME, "no other files of shop_data"):
         assert fact in plan
     assert plan.count("only these are kept") == screen.text.count("only these are kept") == 2
+    assert screen.text.count(NO_VOLUME) == 1
     last = screen.last.text
-    assert last.count(NO_VOLUME) == 1
     for fact in ("Commit installation.json", "shop.example.org answers through 3 of 3 proxies, not yet", "Point it at"):
         assert fact in last
     assert re.findall(r"deployed \d+ s (\w+)", last) == ["proxy", "blog", "notes", "shop"]
