@@ -21,7 +21,7 @@ from skep.planner.builds import builds_in
 from skep.planner.stack_backups.serving import host_of, is_node
 from skep.planner.stacks.objects import declared, external, references
 from skep.planner.volume_backups.members import Exclusion, members_of, unsuited
-from skep.planner.volumes.live_containers import is_listed
+from skep.planner.volumes.live_containers import is_unsaved
 
 _BUILT_IN = {("network", name) for name in ("host", "bridge", "none", "ingress")}
 
@@ -120,7 +120,7 @@ def _mounts(contents: ClusterContents) -> Iterator[tuple[Gap, str]]:
 
 def data_on_nodes(workloads: Sequence[WorkloadSpec], pins: Mapping[str, Pin]) -> set[str]:
     """The volumes and paths of these workloads that would be lost with their nodes, unless they have a backup."""
-    mounts = (mount for workload in workloads for mount in workload.mounts if not is_listed(workload, mount.target))
+    mounts = (mount for workload in workloads for mount in workload.mounts if not is_unsaved(workload, mount))
     return {
         mount.source
         for mount in mounts

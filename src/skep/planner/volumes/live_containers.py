@@ -13,7 +13,7 @@ from skep.model.runs.runs import RUN_LABEL
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.suggest import SiteKind
-from skep.model.volumes.volumes import mount_of
+from skep.model.volumes.volumes import is_local, mount_of
 from skep.planner.render.anonymous_volumes import clean_path
 from skep.planner.volumes.sites import SwarmData
 
@@ -94,6 +94,14 @@ def is_listed(spec: WorkloadSpec, path: str) -> bool:
     """Whether the workload's `unsaved` has this path of its containers, or a folder around it."""
     listed = spec.stack.options.unsaved_paths if spec.stack else ()
     return any(is_within(clean_path(path), folder) for folder in listed)
+
+
+def is_unsaved(spec: WorkloadSpec, mount: Mount) -> bool:
+    """Whether `unsaved` gives the mount's files up. A volume inside a listed folder is still saved."""
+    if not is_local(mount):
+        return is_listed(spec, mount.target)
+    listed = spec.stack.options.unsaved_paths if spec.stack else ()
+    return clean_path(mount.target) in map(clean_path, listed)
 
 
 def is_guarded(spec: WorkloadSpec) -> bool:

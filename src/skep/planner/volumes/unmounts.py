@@ -16,7 +16,7 @@ from skep.model.stacks.risks import Risk, RiskKind
 from skep.model.volumes.volumes import is_local, is_path_with_data, kept_volumes
 from skep.planner.volumes.checks import data_mounts
 from skep.planner.volumes.database_moves import database_moves, follows_database
-from skep.planner.volumes.live_containers import is_kept, is_listed
+from skep.planner.volumes.live_containers import is_kept, is_unsaved
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,16 +82,9 @@ def _has_data(old: WorkloadSpec, new: WorkloadSpec, mount: Mount) -> bool:
     """Whether a written mount has files to keep. A host file that becomes a config or a secret had only settings."""
     after = _mount_at(new, mount.target)
     is_saved_now = after is not None and is_kept(after)
-    if not mount.source or _is_unsaved(new, mount) or (_is_unsaved(old, mount) and not is_saved_now):
+    if not mount.source or is_unsaved(new, mount) or (is_unsaved(old, mount) and not is_saved_now):
         return False
     return mount.type == "volume" or (is_path_with_data(mount) and not _has_file_at(new, mount.target))
-
-
-def _is_unsaved(spec: WorkloadSpec, mount: Mount) -> bool:
-    """Whether `unsaved` gives the mount's files up. A volume inside a listed folder is still saved."""
-    if not is_local(mount):
-        return is_listed(spec, mount.target)
-    return any(_is_same(path, mount.target) for path in (spec.stack.options.unsaved_paths if spec.stack else ()))
 
 
 def _remedy(old: WorkloadSpec, new: WorkloadSpec, before: Mount, after: Mount | None) -> str:
