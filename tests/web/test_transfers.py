@@ -91,6 +91,19 @@ def test_an_old_copy_is_named_until_it_is_saved(page: Page, site: Site) -> None:
     expect(region(page, "Status")).to_contain_text("This volume has no backup")
 
 
+def test_the_typed_name_gives_up_an_old_copy_that_may_be_the_last(page: Page, site: Site) -> None:
+    home, other = open_shop(site)
+    site.call(site.core.transfers.start, TransferRequest(TransferKind.MOVE, "shop_data", "ann", node=other))
+    assert finish(site).state == "succeeded"
+    site.call(site.world.stop, site.world.machines[site.node_of("shop_db.1").machine])
+    site.skip(30)
+    site.open(page, SCREEN)
+    dialog = plan_of(page, f"Delete the copy on {home}", "may be the last one")
+    dialog.get_by_label("to accept the loss").fill("shop_data")
+    confirm(dialog, "Delete the old copy")
+    expect(region(page, "Old copies")).to_have_count(0)
+
+
 def test_a_long_copy_shows_its_progress_and_only_an_admin_cancels_it(page: Page, site: Site) -> None:
     open_shop(site)
     site.world.restic.calls.clear()  # the deploy has looked for backups of the new volume

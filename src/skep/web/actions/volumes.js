@@ -151,14 +151,15 @@ export function openCopyRemoval(volume, copy) {
     async propose() {
       const view = /** @type {VolumeChangeView} */ (await send("POST", path, { ...body, dryRun: true }));
       const item = { name: `${name} on ${copy.node}`, change: "removed", fields: [], effects: view.steps };
+      const loss = view.losses.length ? { losses: [name] } : {};
       return {
-        plan: { ...emptyPlan(), items: [item], cautions: view.losses.map(capitalized), notes: view.notes },
+        plan: { ...emptyPlan(), items: [item], cautions: view.losses.map(capitalized), notes: view.notes, ...loss },
         label: "Delete the old copy",
         hasChanges: true,
         nameToType: name,
         dependsOnCluster: true,
-        async run(why) {
-          const { error } = /** @type {VolumeChangeView} */ (await send("POST", path, { ...body, why }));
+        async run(why, acceptLoss) {
+          const { error } = /** @type {VolumeChangeView} */ (await send("POST", path, { ...body, why, acceptLoss }));
           if (error) throw new ApiError(502, { error });
         },
       };
