@@ -21,7 +21,6 @@ class SiteRelease:
     site: Site
     on_servers: bool = False
     describe: Callable[[], Sections] = dict
-    announce_builds: Callable[[], None] = lambda: None
 
     def begin_login(self, server: SshTarget) -> None:
         pass
@@ -31,7 +30,7 @@ class SiteRelease:
         preview = Preview(
             content_differs=differs, is_code_only=self.on_servers and not differs, stacks=frozenset({"shop"})
         )
-        return ReleasePlan(preview, self.describe, announce_builds=self.announce_builds)
+        return ReleasePlan(preview, self.describe)
 
     def deliver(self, require_lock: Callable[[], None]) -> None:
         self.site.point("", "deliver", "before")
@@ -172,15 +171,3 @@ def test_a_deploy_that_is_killed_at_any_point_can_be_repeated() -> None:
             deploy(site, f"shop:3.{point}", kill_at=point)
         deploy(site, site.stack)
         site.check_installed()
-
-
-@pytest.mark.parametrize(("builds_early", "is_dry"), [(False, False), (True, False), (True, True)])
-def test_only_a_real_build_is_announced(builds_early: bool, is_dry: bool) -> None:
-    site = installed([A])
-    site.stack = "shop:2"
-    deployed_at_announcements: list[str] = []
-    release = SiteRelease(site, announce_builds=lambda: deployed_at_announcements.append(site.deployed))
-    wanted = wanted_by(site.folder, site.folder_settings(), site.version, site.build)
-    deployer = Deployer(site.folder, wanted, site.connect, release, WorkingBuilder(), site, "ann", False, builds_early)
-    run(lambda: deployer.run(Consent(), is_dry=is_dry))
-    assert deployed_at_announcements == ([] if is_dry else ["shop:1"])
