@@ -118,8 +118,11 @@ def test_an_update_writes_no_check_and_names_one_with_the_old_port(shop: Site) -
     assert check_of(shop) == []
 
 
+OWN_ADDRESS = "127.0.0.2"
+
+
 @contextmanager
-def answering(response: bytes) -> Iterator[tuple[int, list[bytes]]]:
+def answering(response: bytes, address: str = "127.0.0.1") -> Iterator[tuple[int, list[bytes]]]:
     """The port of a server that sends this to each request, and the requests."""
     requests: list[bytes] = []
 
@@ -128,7 +131,7 @@ def answering(response: bytes) -> Iterator[tuple[int, list[bytes]]]:
             requests.append(b"".join(takewhile(bytes.strip, self.rfile)))
             self.request.sendall(response)
 
-    with socketserver.TCPServer(("127.0.0.1", 0), Handler) as server:
+    with socketserver.TCPServer((address, 0), Handler) as server:
         threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         try:
             yield server.server_address[1], requests
@@ -145,7 +148,8 @@ def run_check(shop: Site, port: int, tools: Sequence[str]) -> subprocess.Complet
     for tool in tools:
         (folder / tool).symlink_to(shutil.which("bash" if tool == "bash" else "busybox") or "")
     _, *command = check_of(shop)
-    return subprocess.run(command, env={"PATH": str(folder)}, capture_output=True, text=True, timeout=30, check=False)
+    variables = {"PATH": str(folder), "HOSTNAME": OWN_ADDRESS}
+    return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=30, check=False)
 
 
 TOOLS = pytest.mark.parametrize("tools", [["bash"], ["wget", "grep"]])
@@ -159,6 +163,12 @@ def test_the_check_passes_on_any_response(shop: Site, tools: list[str], status: 
     with answering(f"HTTP/1.1 {status}\r\n\r\n".encode()) as (port, requests):
         assert run_check(shop, port, tools).returncode == 0
     assert b"Host: shop.test\r\n" in requests[0]
+
+
+@TOOLS
+def test_the_check_finds_a_server_that_listens_only_at_the_containers_name(shop: Site, tools: list[str]) -> None:
+    with answering(b"HTTP/1.1 200 OK\r\n\r\n", OWN_ADDRESS) as (port, _):
+        assert run_check(shop, port, tools).returncode == 0
 
 
 @TOOLS

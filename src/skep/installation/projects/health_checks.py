@@ -27,22 +27,6 @@ START_INTERVAL = "250ms"
 _PACE = {"interval": "10s", "retries": 6, "start_interval": START_INTERVAL}
 """Engines before 25 wait one `interval` for the first check. A busy server has six of Docker's timeouts of 30 s."""
 
-_SCRIPT = r"""# Passes on any HTTP response, or if the image has neither tool.
-port={port} header='Host: {host}'
-if command -v bash >/dev/null; then
-  bash -c "exec 3<>/dev/tcp/127.0.0.1/$port
-    printf 'HEAD /robots.txt HTTP/1.0\r\n$header\r\n\r\n' >&3 && read <&3"
-elif command -v wget >/dev/null; then
-  http_proxy=http://127.0.0.1:$port wget -S -t 1 --spider --header "$header" \
-    127.0.0.1/robots.txt 2>&1 | grep ' HTTP/1'
-fi || {{ echo "no HTTP response on port $port"; exit 1; }}
-"""
-"""Debian's and Red Hat's images have bash, and Alpine's have wget.
-
-The path costs less than a home page. The host is the domain, because Django mails its admins about any other.
-BusyBox's wget follows every redirect. With the server as its proxy, that stays in the container.
-"""
-
 _MAY_LACK_SHELL = re.compile(r"^(?:scratch)?$|distroless|chisel|chainguard|^cgr\.dev/|^dhi\.io/|\$")
 """The base images that have no `sh`, and those that are unknown."""
 
@@ -54,11 +38,33 @@ def add_http_check(sketch: Sketch, container: Container, answers: Answers, defau
     if is_decided or "scheme" in route or _MAY_LACK_SHELL.search(container.image):
         return
     host, _ = split_domain(route["domain"])
-    script = LiteralScalarString(escaped(_SCRIPT.format(port=route["port"], host=host)))
+    script = LiteralScalarString(escaped(_script(route["port"], host)))
     check = sketch.own_section("services", container.name, "healthcheck")
     check.update(test=["CMD", "sh", "-c", script], **_PACE)
     if not defaults.adapts_containers:
         check["start_period"] = duration_text(START_PERIOD_S)
+
+
+def _script(port: int, host: str) -> str:
+    """The text of the check. Debian's and Red Hat's images have bash, and Alpine's have wget.
+
+    Next.js listens only at the address of $HOSTNAME.
+    The path costs less than a home page. The host is the domain, because Django mails its admins about any other.
+    BusyBox's wget follows every redirect. With the server as its proxy, that stays in the container.
+    """
+    return rf"""# Passes on any HTTP response, or if the image has neither tool.
+port={port} header='Host: {host}'
+for address in 127.0.0.1 $HOSTNAME; do
+  if command -v bash >/dev/null; then
+    bash -c "exec 3<>/dev/tcp/$address/$port
+      printf 'HEAD /robots.txt HTTP/1.0\r\n$header\r\n\r\n' >&3 && read <&3"
+  elif command -v wget >/dev/null; then
+    http_proxy=http://$address:$port wget -S -t 1 --spider --header "$header" \
+      127.0.0.1/robots.txt 2>&1 | grep ' HTTP/1'
+  fi && exit
+done
+echo "no HTTP response on port $port"; exit 1
+"""
 
 
 def runs_build(service: StackService) -> bool:

@@ -110,7 +110,8 @@ class ReleaseCommands:
             watch.has_passed = True
             return
         is_first = watch.container is None
-        watch.container = container = watch.container or await engine.container(task.container_id)
+        container = watch.container or await engine.container(task.container_id)
+        watch.container = container
         if container is None or not (container.started_s and container.entry_point):
             watch.has_passed = True  # its shell is missing, and Swarm's error says so
         elif may_be_rotated(watch.oldest, oldest, container.started_s if is_first else 0.0):
