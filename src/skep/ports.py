@@ -213,6 +213,9 @@ class Engine(Protocol):
     def container_files(self) -> ContainerFileAccess: ...
 
     async def info(self) -> EngineInfo: ...
+    async def api_version(self) -> str:
+        """That of `info`, which is among the dearest calls for an engine. This one usually needs no call."""
+
     async def started_s(self) -> float:
         """The time of the engine's last start without running containers, on its own clock; 0 if unknown."""
 

@@ -54,6 +54,7 @@ async def states(bed: Bed, service: str) -> list[str]:
 
 async def info_tells_who_manages(bed: Bed) -> None:
     manager, worker = await bed.manager.info(), await bed.worker.info()
+    assert await bed.manager.api_version() == manager.api_version
     assert (manager.swarm_state, manager.control, worker.swarm_state, worker.control) == (
         "active",
         True,

@@ -70,6 +70,9 @@ class FakeEngine(LocalCalls):
 
     # --- the engine and its Swarm ------------------------------------------------------------------------------------
 
+    async def api_version(self) -> str:
+        return (await self.info()).api_version
+
     async def info(self) -> EngineInfo:
         host = await self._led(await self._reach())
         error, control, cluster, managers = "", False, "", 0

@@ -539,6 +539,9 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         self._was_in_swarm = info.swarm_state != "inactive"
         return info
 
+    async def api_version(self) -> str:
+        return await self._http.version()
+
     async def events(self, filters: Mapping[str, Sequence[str]]) -> AsyncIterator[EngineEvent]:
         """Follow the engine's events.
 

@@ -82,7 +82,7 @@ class ServicePreview:
         if manager := survey.manager:
             is_new = any(needs_newer_api(service.body) for service in survey.spec.contents.services)
             nodes = {node.id: node for node in await manager.nodes()}
-            swarm = _Swarm(manager, nodes, survey.network_ids, (await manager.info()).api_version if is_new else "")
+            swarm = _Swarm(manager, nodes, survey.network_ids, await manager.api_version() if is_new else "")
             plans = (self._on_swarm(survey, swarm, one, resolve, hidden) for one in survey.workloads)
         else:
             plans = (self._from_workload(survey, one, resolve, hidden) for one in survey.workloads)

@@ -499,8 +499,8 @@ async def _version_refusal(workload: ServiceWorkload) -> str:
     """The fields for which the Swarm is too old. The manager is asked only if the spec has a newer field."""
     if workload.engine is None or not newer_fields(workload.spec, swarm=True):
         return ""
-    info = await cohorts.shared(workload.engine, workload.engine.info)
-    return version_refusal(workload.spec, f"cluster {workload.cluster}", info.api_version, swarm=True)
+    api_version = await workload.engine.api_version()
+    return version_refusal(workload.spec, f"cluster {workload.cluster}", api_version, swarm=True)
 
 
 async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:

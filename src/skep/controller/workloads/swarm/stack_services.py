@@ -11,7 +11,6 @@ from functools import partial
 from itertools import takewhile
 
 from skep.controller.clusters.registry import ClusterRegistry
-from skep.controller.loop import cohorts
 from skep.controller.state import stack_jobs
 from skep.controller.state.image_digests import (
     FindAlias,
@@ -248,9 +247,7 @@ class StackServices:
         fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
         client_login = self.client_logins.of(spec)
         stack = await self.catalog.get(Key(Kind.STACK, origin_of(spec).stack))
-        api_version = ""
-        if engine and stack_service.needs_newer_api(service):
-            api_version = (await cohorts.shared(engine, engine.info)).api_version
+        api_version = await engine.api_version() if engine and stack_service.needs_newer_api(service) else ""
         deploy = ServiceDeploy(
             spec=service,
             networks=names.networks,
