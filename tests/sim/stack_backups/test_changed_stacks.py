@@ -77,7 +77,7 @@ async def test_a_set_of_two_databases_is_verified_only_if_both_are_loaded(app: A
     assert (await app.do(RESTORE, force=True)).proof == "verified"
     assert [*app.content("shop_crm").rows] == ["a customer"]
     del app.file["services"]["crm"], app.file["volumes"]["crm"]
-    await app.send(prune=True)
+    await app.send(prune=True, losses=("shop_crm",))
     await app.settle()
     assert "no service loads the dump of shop_crm" in (await app.plan(DRILL)).notes[0]
     assert (await app.do(DRILL)).proof == "files restored"

@@ -106,9 +106,9 @@ async def test_files_restore_after_a_pull_only_of_their_real_version(app: Applic
 def test_files_keep_their_version_until_a_new_one_has_run_on_them(has_tried: bool) -> None:
     async def test(app: Application) -> None:
         await stopped_with(app, "postgres:17")
-        for machine in app.sim.world.machines.values():
-            del machine.host.images["postgres:18"]
         await deploy_image(app, "postgres:18")
+        for machine in app.sim.world.machines.values():  # only now, because the deploy pulls a missing image
+            del machine.host.images["postgres:18"]
         for action in ("start", "stop") if has_tried else ():
             await app.core.lifecycle.carry_out(action, SHOP, (), ANN)
             await app.sim.clock.sleep(120)
