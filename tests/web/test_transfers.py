@@ -7,6 +7,8 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from skep.api.access import Role
+from skep.model.spec import Key
+from skep.model.views.views import Caller
 from skep.model.views.volume_views import VolumeRequest
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from tests.fakes.restic import REPOSITORY, Content
@@ -92,11 +94,15 @@ def test_an_old_copy_is_named_until_it_is_saved(page: Page, site: Site) -> None:
 
 
 def test_the_typed_name_gives_up_an_old_copy_that_may_be_the_last(page: Page, site: Site) -> None:
-    home, other = open_shop(site)
+    home, _ = open_shop(site)
+    other = next(node.name for node in site.overview().nodes if node.role == "worker" and node.name != home)
     site.call(site.core.transfers.start, TransferRequest(TransferKind.MOVE, "shop_data", "ann", node=other))
     assert finish(site).state == "succeeded"
-    site.call(site.world.stop, site.world.machines[site.node_of("shop_db.1").machine])
-    site.skip(30)
+    machine = site.world.machines[site.node_of("shop_db.1").machine]
+    site.call(site.core.commands.free, Key.parse("group/workers"), Caller("ann"))  # or the group would restart it
+    site.call(site.world.stop, machine)
+    site.skip(60)
+    assert {node.name: node.state for node in site.overview().nodes}[other] == "down"
     site.open(page, SCREEN)
     dialog = plan_of(page, f"Delete the copy on {home}", "may be the last one")
     dialog.get_by_label("to accept the loss").fill("shop_data")

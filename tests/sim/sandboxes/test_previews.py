@@ -38,7 +38,7 @@ def test_its_removal_takes_a_volume_that_a_later_deploy_has_dropped(site: Sandbo
     site.preview()
     site.add_row("pr_old", "tried")
     site.write_staging()
-    site.preview()
+    site.deploy("staging --as pr --accept-loss pr_old")
     site.remove("pr")
     assert site.inventory() == before
 
