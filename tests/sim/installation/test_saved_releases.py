@@ -67,6 +67,7 @@ def begin(admin: Admin) -> None:
 def rebuild(admin: Admin, *, built: int = 0, blocked: str = "", **options: Any) -> None:
     """`built` is the version that --build makes."""
     exchange = RecordExchange(admin.secrets, stack_reader(admin.folder, admin.secrets), Purpose.INSTALL)
+    exchange.take_for_rebuild({})
     if built:
         build(admin, exchange, built)
     terminal = Terminal(is_confirmed=True)

@@ -289,7 +289,6 @@ class ApiLeader:
         """Bring the stacks back. The records are also sent first, for the stacks that return although others fail."""
         assert self.rebuilder
         if self.exchange:
-            self._take_builds(self.exchange, {})
             self.exchange.send(client)
             self.rebuilder.take_builds = partial(self._take_builds, self.exchange)
         self.rebuilder.deliver(client, require_lock, self._told, self.options)
