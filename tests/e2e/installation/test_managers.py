@@ -6,6 +6,7 @@ from collections.abc import Sequence
 import pytest
 import trustme
 
+from skep.model.suggest import NO_RECEIVER
 from tests.e2e.laptop import Laptop
 from tests.engines.ssh_hosts import SshHost
 from tests.sim.installation.site import MANAGER, WORKER, machines_file
@@ -61,7 +62,7 @@ def begin_with_one_manager(laptop: Laptop, first: SshHost, second: SshHost, _: S
     first.run("test ! -e /opt/skep")
     laptop.install()
     before = process(first)
-    assert laptop.skep("install") == "Site: prod\nNo changes: prod is up to date.\n"
+    assert laptop.skep("install") == f"Site: prod\n{NO_RECEIVER}\nNo changes: prod is up to date.\n"
     assert (stores(laptop), process(first)) == (["/var/lib/skep/skep.db"], before)
 
 
