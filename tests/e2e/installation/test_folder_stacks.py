@@ -103,7 +103,8 @@ def test_a_block_keeps_the_data_until_its_command_is_run(
 
     install(16, "data")
     shell(f"echo 1 > {data}/row")
-    for key, risk, files in (("data", "cannot read the files of 16", ["row"]), ("new", "shop_new would start", [])):
+    renamed = "no longer have the data of volume shop_data .* but volume shop_new"
+    for key, risk, files in (("data", "cannot read the files of 16", ["row"]), ("new", renamed, [])):
         [container] = shell("echo $HOSTNAME")
         with pytest.raises(CommandError, match=f"the deploy is blocked.*{risk}") as blocked:
             install(17, key)
