@@ -115,7 +115,7 @@ def test_an_install_adds_a_missing_hook_and_restarts_nothing(stacks: dict[str, N
     host.run(f"rm -rf {HOOK_FILE} {SHUTDOWN_LIST} /etc/systemd/system/docker.service.d; systemctl daemon-reload")
     before = host.run(f"{DOCKER_PID}; docker ps --quiet")
     eventually(lambda: "a plain reboot deletes it" in notes.advice("web"), True, poll_s=3)
-    assert f"a reboot keeps data outside volumes: {host.address}" in notes.laptop.install()
+    assert f"Host {host.address}:\n  add a hook to Docker" in notes.laptop.install()
     eventually(lambda: "reboot" in notes.advice("web"), False, poll_s=3)
     assert host.run(f"{DOCKER_PID}; docker ps --quiet") == before
 
