@@ -102,7 +102,7 @@ def test_the_command_runs_once_or_the_deploy_says_why_not(site: Site) -> None:
         write(site, "none")
         assert "album_db is new, and has never been up" in deploy(site)
         write(site, "load")
-        assert "to offsite" in deploy(site)
+        assert "  backed up " in site.laptop.report("deploy", "album", "--yes")
         assert runs(site) == ["none", "load"]
 
         write(site, "shell")
