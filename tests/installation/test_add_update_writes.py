@@ -30,7 +30,8 @@ def prepare_large_update(secrets: Secrets) -> None:
 def update_in_a_process(stop: signal.Signals, *, rename: int) -> subprocess.CompletedProcess[bytes]:
     """Run an update, which gets a signal after this number of renames."""
     script = f"""
-import itertools, os, runpy, sys
+import itertools, os, runpy, signal, sys
+signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the suite may run under nohup
 real = os.replace
 numbers = itertools.count(1)
 def replace(source, target):
