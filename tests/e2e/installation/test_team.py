@@ -176,7 +176,7 @@ def kill_a_job(team: Team) -> None:
     with team.job("job2") as job:
         eventually(lambda: "If the image changes" in job.log.read_text(), True)
         team.push_variable("Bob", "BOB=2")
-        eventually(lambda: "Progressing" in job.log.read_text(), True)
+        eventually(lambda: "Deploying" in job.log.read_text(), True)
     assert job.process.returncode == -signal.SIGKILL
     team.run("Bob", f"{DEPLOY} --no-build")
     assert team.running() == "v4 1 2"
