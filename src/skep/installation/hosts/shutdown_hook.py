@@ -18,7 +18,12 @@ _DROP_IN = f"{_DROP_INS}/skep.conf"
 _DROP_IN_TEXT = f"""\
 # Written by `skep install`.
 [Service]
+ExecStartPre=-/bin/sh -c 'ls /sys/class/net | grep -x vx-......-..... | xargs -rn1 ip link delete'
 ExecStop=-/usr/bin/timeout --kill-after=2 {LIMIT_S} /bin/sh {HOOK_FILE}"""
+"""Docker moves an overlay network's interface to the host before it deletes it, and may exit in between.
+
+No container could then join that network on the host until a reboot. So the drop-in deletes those before each start.
+"""
 
 HOOK = rf"""# Written by `skep install`. Renames the containers with data outside volumes, so that Docker keeps them.
 # After a crash of Docker, a request to its socket would wait for its next start.
