@@ -175,14 +175,14 @@ def test_a_restart_of_docker_runs_the_hook_and_a_crash_does_not(stacks: dict[str
 
 
 def test_an_interface_that_docker_has_left_behind_keeps_no_service_down(stacks: dict[str, Notes]) -> None:
-    """Docker leaves one if it exits while it takes a network down. That happens by chance, so the test adds it."""
+    """Docker leaves one if it exits while it takes a network down. The test does not leave that to chance."""
     notes = stacks["containerd"]
     host = notes.host
     [network] = json.loads(stacks["classic"].host.docker("network", "inspect", "containerd_default"))
     number = int(network["Options"]["com.docker.network.driver.overlay.vxlanid_list"])
     host.run("systemctl stop docker.socket docker")
     for vxlan_id, name in enumerate((f"vx-{number:06x}-{network['Id'][:5]}", "vx-own"), 1):
-        host.run(f"ip link add {name} type vxlan id {vxlan_id} dstport 4790")
+        host.run(f"test -e /sys/class/net/{name} || ip link add {name} type vxlan id {vxlan_id} dstport 4790")
     host.run("systemctl reset-failed docker; systemctl start docker")
     with notes.laptop.explaining_failures():
         eventually(lambda: bool(notes.container("worker")), True)
