@@ -10,7 +10,7 @@ import pytest
 from skep.model.folder import MARKER_FILE
 from tests.e2e.laptop import Laptop
 from tests.e2e.site.customers import Customers, upload
-from tests.e2e.site.installation import DOMAIN, Site, installed_site
+from tests.e2e.site.installation import DOMAIN, NIGHTLY, Site, installed_site
 from tests.e2e.upgrades.release import install_release
 from tests.e2e.upgrades.test_installation import FILES, await_shop, containers, services_of, write_source
 from tests.e2e.waiting import eventually
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.docker, pytest.mark.alone]
 
 RELEASE = "0.5.0"
 SHOP = """\
-x-skep: {backup: offsite}
+x-skep: {backup: {to: offsite, schedule: "${NIGHTLY}"}}
 services:
   migrate: {image: "example/shop:1", command: "true", deploy: {restart_policy: {condition: none}}}
   web:
@@ -29,8 +29,9 @@ services:
     depends_on: {migrate: {condition: service_completed_successfully}}
 volumes:
   uploads:
-  data: {x-skep: {backup: offsite}}
-"""
+  data: {x-skep: {backup: {to: offsite, schedule: "${NIGHTLY}"}}}
+""".replace("${NIGHTLY}", NIGHTLY)
+"""With the old defaults, a backup that falls due restarts `web`."""
 
 
 @pytest.fixture
@@ -81,7 +82,7 @@ def test_compose_files_and_databases_restart_as_planned(site: Site, released: di
     laptop = site.laptop
     write_source(laptop)
     for file in (FILES / RELEASE).iterdir():
-        laptop.write(f"stacks/{file.stem}/compose.yaml", file.read_text())
+        laptop.write(f"stacks/{file.stem}/compose.yaml", file.read_text().replace("${NIGHTLY}", NIGHTLY))
     laptop.write("stacks/shop/.env", f"DOMAIN={DOMAIN}\n")
     laptop.install(exits=0, **released)
     customers = Customers(site)

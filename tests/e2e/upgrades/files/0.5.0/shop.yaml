@@ -1,5 +1,5 @@
 # A project's own Compose file, as the manual of 0.5.0 teaches it. It has dnsrr, because some kernels lack IPVS.
-x-skep: {compose: true, backup: offsite}
+x-skep: {compose: true, backup: {to: offsite, schedule: "${NIGHTLY}"}}
 
 services:
   web:

@@ -1,6 +1,6 @@
 # A stack without `compose: true`. The new defaults change only the container of its database.
 x-skep:
-  backup: {to: offsite}
+  backup: {to: offsite, schedule: "${NIGHTLY}"}
 
 services:
   web:
