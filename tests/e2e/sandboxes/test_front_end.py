@@ -122,7 +122,7 @@ def test_stagings_front_end_calls_only_stagings_api(laptop: Laptop) -> None:
         with phase("front end: staging"):
             own = ("--env", "DB_NAME=trial", "--env", "DB_PASSWORD=only-for-staging")
             laptop.skep("add", "staging", "--sandbox-of", "shop", "--domain", STAGING, *own)
-            laptop.skep("deploy", "staging", "--yes")
+            laptop.skep("deploy", "staging", "--yes", "--verbose")  # the build's output has the API's address
         with phase("front end: its visitors"):
             visit_staging(laptop, outside)
             ask_as_a_stranger(outside)
