@@ -83,9 +83,9 @@ def test_the_old_container_serves_through_releases_that_crash(laptop: Laptop) ->
             with phase("a variable"):
                 repaired = healthy()
                 laptop.skep("env", "set", STACK, "SECRET_KEY=" + secrets.token_hex(32))
-                output = laptop.skep("deploy", STACK, "--yes", "--no-watch")
-                assert "album/web: not built again" in output
-                assert "naming to" not in output
+                output = laptop.report("deploy", STACK, "--yes", "--no-watch")
+                assert "album/web, album/migrate: not built again" in output
+                assert "  built " not in output
                 eventually(lambda: repaired in healthy(), False)
         assert set(results) == {(200, "2"), (200, "5")}
         assert len(project.state()["photos"]) == results.total()

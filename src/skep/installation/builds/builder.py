@@ -167,7 +167,7 @@ class FolderBuilder:
                 refusals.append(self._unrecorded(build))
             elif build.name in current and not is_lost:
                 self.staying[build.name] = Freshness.CURRENT
-                lines.append(f"Note: {build.name}: not built again, because its source is unchanged")
+                lines.append(f"Note: {build.name}: not built again, because the source is unchanged")
             elif record is None or self._again:
                 self._due.append(_Due(build, origins.of(build)))
                 lines += self._new_lines(self._due[-1], is_lost=is_lost)
