@@ -84,6 +84,8 @@ def pytest_collection_finish() -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     item.stash[BEGAN_CPU_S] = cpu_s()
+    if "host_engine" in getattr(item, "fixturenames", ()) and not item.get_closest_marker("docker"):
+        pytest.fail("This test needs the mark `docker`. Without it, its Swarm runs among the cheap tests.")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -20,6 +20,8 @@ from tests.engines import conda, debian
 from tests.engines.host import program_entries
 from tests.git import commit
 
+pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.timeout(1800)]
+
 SAMPLES = {"feeds": "test123", "office": "changeme", "code": "gitea-admin"}
 """The published password of each project's admin."""
 

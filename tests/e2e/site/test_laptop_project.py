@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from ruamel.yaml import YAML
 
 from tests.e2e.laptop import Laptop
@@ -9,6 +10,8 @@ from tests.e2e.site.django_project import django_project
 from tests.e2e.site.installation import DOMAIN
 from tests.e2e.waiting import eventually
 from tests.git import commit
+
+pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.timeout(1800)]
 
 PROJECT = {
     ".gitignore": ".env\n",
