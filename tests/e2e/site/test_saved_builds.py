@@ -41,13 +41,14 @@ def test_one_command_brings_back_the_version_that_ran(laptop: Laptop) -> None:
         assert "No repository has these builds" not in laptop.skep("doctor", NAME, exits=None)
         assert len(saved_builds(site)) == 3, "the four services of a version share one image"
 
+        running = laptop.running_builds("shop")["shop/web"]["tag"]
         shutil.rmtree(shop.source)
         shutil.rmtree(laptop.network.home / ".docker")
         laptop.network.hub.delete(BASE_IMAGE.partition(":")[0])
         laptop.wipe_hosts()
         site.data_host.run(CHOOSE_CONTAINERD)
         with phase("saved builds: rebuild on containerd's store"):
-            assert "shop_web: starts with build shop/web:" in laptop.install("--restore")
+            assert f"build shop/web:{running}, from commit" in laptop.install("--restore")
         assert has_containerd_store(site.data_host)
         laptop.skep("resume", "--yes")
         backed_up |= serve_and_back_up(site, "2", first_id=10_000)
@@ -63,9 +64,9 @@ def test_one_command_brings_back_the_version_that_ran(laptop: Laptop) -> None:
         with visiting(site, ROUTES, first_id=20_000) as customers:
             customers.await_served("2")
             assert backed_up <= customers.stored()
-            with phase("saved builds: release the folder's version"):
-                laptop.install()
-            customers.await_served("3")
+            with phase("saved builds: an install keeps the rollback"):
+                assert "No changes" in laptop.install()
+            customers.await_served("2")
         site.check_logs()
 
 
