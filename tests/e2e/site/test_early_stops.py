@@ -121,7 +121,7 @@ class Album:
 def test_an_early_signal_cuts_no_job_short(laptop: Laptop) -> None:
     with django_project(laptop) as project, laptop.explaining_failures():
         add_slow_jobs(project)
-        project.move_in()
+        project.move_in("--start-first", "no")  # only a release that holds requests signals early
         mount_notes(laptop)
         laptop.install()
         album = Album(project)
