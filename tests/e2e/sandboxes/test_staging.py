@@ -174,7 +174,7 @@ def deploy_previews_beside_a_release(project: DjangoProject) -> None:
     project.commit_release(migrates=True)
     with watching(project) as responses, ThreadPoolExecutor() as threads:
         deploys = {
-            name: threads.submit(job.skep, "deploy", "staging", "--as", name, "--yes") for name, job in jobs.items()
+            name: threads.submit(job.report, "deploy", "staging", "--as", name, "--yes") for name, job in jobs.items()
         }
         assert "waiting for the lock" not in laptop.skep("deploy", STACK, "--yes").lower()
         for name, deploy in deploys.items():
