@@ -23,10 +23,12 @@ LINUX_NAMES = (
 LINUX_PROGRAMS = ("flock", "setsid", "setpriv", "timeout", "sha256sum", "ip", "systemctl", "xdg-open")
 
 HARMLESS = {
-    "cli/commands/web.py: /proc/self/loginuid": "falls back to the process's user",
+    "system/local_users.py: /proc/self/loginuid": "falls back to the process's user",
+    "system/local_users.py: socket.AF_NETLINK": "only where it exists",
+    "system/local_users.py: socket.SOCK_NONBLOCK": "only with AF_NETLINK",
     "cli/inputs/stack_reader.py: /proc/": "only compares a path with it",
     "planner/volume_backups/restic_batches.py: /dev/shm/batch": "in a script that runs in a container",
-    "infrakit/cli/connection/client.py: socket.SO_PEERCRED": "only for plugins, which run beside a server",
+    "infrakit/cli/client.py: socket.SO_PEERCRED": "only for plugins, which run beside a server",
 }
 
 LOAD = f"""
