@@ -191,6 +191,20 @@ def test_a_release_prints_only_the_steps_that_it_has_seen(shop: Shop) -> None:
 
 
 @pytest.mark.slow
+def test_the_course_has_the_services_that_share_a_build(shop: Shop) -> None:
+    shop.keep_only_web()
+    shop.services["web"]["image"] = "shop"
+    shop.services["web"]["x-skep"]["release"] = ["exit 0"]
+    shop.services["worker"] = {"image": "shop"}
+    shop.start()
+    assert shop.deploy("2")[1:4] == [
+        "  If the image changes: back up, run web-release, replace web and worker",
+        "Go ahead?",
+        "  copied: SIZE to 1 host",
+    ]
+
+
+@pytest.mark.slow
 def test_a_failed_migration_leaves_the_old_version_serving(shop: Shop) -> None:
     shop.start()
     shop.services["migrate"]["command"] = ["exit 1"]

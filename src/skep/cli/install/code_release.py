@@ -75,7 +75,7 @@ class CodeRelease:
     def finish(self, change: ChangeView, steps: ReleaseSteps, images: Collection[str] = (), *, no_watch: bool) -> None:
         """Wait and report as any deploy does. `images` are the builds that hosts copy from each other."""
         [goal] = goals([change])
-        steps.begin(goal, effects_of(change, are_built=True, is_code=True), (), images)
+        steps.begin(goal, effects_of(change, {}, are_built=True, is_code=True), (), images)
         goal = replace(goal, until_serving=no_watch, gives_way=True)
         wait_for(self.client, [goal], WAIT_S, names_domains=False, narrator=steps)
 

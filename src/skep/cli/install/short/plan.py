@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from skep.cli.install.stacks.plan import PlannedStack, StacksPlan, service_names
-from skep.cli.install.stacks.server import workloads_in
+from skep.cli.install.stacks.server import by_workload, workloads_in
 from skep.cli.terminal.output import INDENT, cut, joined, plain
 from skep.installation.builds.origins import Source
 from skep.model.builds.builds import commit_label
@@ -74,25 +74,26 @@ def _course_lines(entry: PlannedStack) -> Iterator[str]:
         yield entry.action[0].upper() + entry.action[1:]
     if effects and effects.is_blocked:
         return
-    builds = entry.stack.stack.builds
-    expected = [build for build in builds if effects and build.workload in effects.new_builds]
+    builds = by_workload(entry.stack, entry.stack.stack.builds)
+    expected = [name for name in builds if effects and name in effects.new_builds]
     if effects and expected:
         backup = ["back up"] if effects.backs_up else []
         yield f"If the image changes: {', '.join([*backup, *_steps(entry.stack, expected, effects.started)])}"
     elif effects and effects.backs_up:
         yield "The deploy takes a backup first"
-    if others := [build for build in builds if build.record and build not in expected]:
+    if others := [name for name, build in builds.items() if build.record and name not in expected]:
         started = [spec.name for spec in workloads_in(entry.stack) if not spec.schedule]
         yield f"If {'another' if expected else 'the'} image changes: {', '.join(_steps(entry.stack, others, started))}"
 
 
-def _steps(stack: FolderStack, builds: Sequence[ServiceBuild], started: Iterable[str]) -> list[str]:
-    """The steps for these builds. Only the `started` services get new containers at once."""
+def _steps(stack: FolderStack, workloads: Sequence[str], started: Iterable[str]) -> list[str]:
+    """The steps for new images of these workloads. Only the `started` ones get new containers at once."""
     starting = {*started}
     jobs = jobs_in(stack.spec.contents)
+    names = {workload: workload.removeprefix(f"{stack.spec.name}_") for workload in workloads}
     services = {
-        "run": [build.service for build in builds if build.workload in starting & jobs],
-        "replace": [build.service for build in builds if build.workload in starting - jobs],
-        "update": [build.service for build in builds if build.workload not in starting],
+        "run": [name for workload, name in names.items() if workload in starting & jobs],
+        "replace": [name for workload, name in names.items() if workload in starting - jobs],
+        "update": [name for workload, name in names.items() if workload not in starting],
     }
     return [f"{verb} {joined(names)}" for verb, names in services.items() if names]

@@ -6,7 +6,13 @@ from dataclasses import dataclass, field, replace
 from skep.cli.connection.client import Client
 from skep.cli.install.stacks.comparison import Comparison
 from skep.cli.install.stacks.options import NO_OPTIONS, Pull, StackOptions
-from skep.cli.install.stacks.server import DeployEffects, RefusedImageError, StackServer, is_certain_refusal
+from skep.cli.install.stacks.server import (
+    DeployEffects,
+    RefusedImageError,
+    StackServer,
+    by_workload,
+    is_certain_refusal,
+)
 from skep.cli.terminal.errors import CommandError
 from skep.cli.terminal.output import INDENT, joined, plain, remark_line
 from skep.cli.terminal.question import cost_text
@@ -187,7 +193,8 @@ def _possible_outages(
     if stack.spec.contents.sandbox or (effects and effects.is_blocked):
         return
     covered = effects.started | effects.new_builds if effects else frozenset()
-    built = {build.service for build in builds if build.record and build.workload not in covered}
+    uncovered = (name for name, build in by_workload(stack, builds).items() if build.record and name not in covered)
+    built = {name.removeprefix(f"{stack.spec.name}_") for name in uncovered}
     for service in stack.spec.contents.services:
         blackout = (
             find_blackout(service, service.body, declared_replicas(service), specs) if service.name in built else None
@@ -289,8 +296,8 @@ def _stack_lines(entry: PlannedStack, options: StackOptions) -> Iterator[str]:
     yield f"stack/{entry.stack.spec.name}: {entry.action}{services}"
     if effects:
         yield from effects.lines(verbose=options.verbose)
-        builds = () if effects.is_blocked else options.due_builds(entry.stack)
-        if names := [build.workload for build in builds if build.workload not in effects.started | effects.new_builds]:
+        builds = {} if effects.is_blocked else by_workload(entry.stack, options.due_builds(entry.stack))
+        if names := [name for name in builds if name not in effects.started | effects.new_builds]:
             yield from _lines([Remark(f"a build that differs also replaces {', '.join(names)}")])
     yield from entry.details
 

@@ -30,6 +30,7 @@ from skep.cli.views.tables import objects, rollback_detail, shown_state, stopped
 from skep.cli.waits.wait import Goal, goals
 from skep.cli.waits.watched import is_watched
 from skep.model.builds.builds import COMMIT_FIELD, readable
+from skep.model.docker.images import repository
 from skep.model.phrases import JOB_RUNS_AGAIN
 from skep.model.remarks import Remark, Severity
 from skep.model.spec import WorkloadSpec
@@ -222,11 +223,12 @@ class StackServer:
     def final_plans(self, request: Sequence[FolderStack]) -> list[DeployEffects]:
         """Plan stacks whose builds are done. Unlike `plan`, this awaits the search for data outside volumes."""
         body = {**self._body(request), **_logins(request, self.options.login_for)}
-        return [effects_of(plan, are_built=True) for plan in self._send("/v1/plan", request, body, list[PlanView])]
+        return [effects_of(plan, {}, are_built=True) for plan in self._send("/v1/plan", request, body, list[PlanView])]
 
-    def _builds(self, request: Sequence[FolderStack]) -> list[ServiceBuild]:
-        """The services that the command builds between its plan and its deploys."""
-        return [build for stack in request for build in self.options.due_builds(stack)]
+    def _builds(self, request: Sequence[FolderStack]) -> dict[str, ServiceBuild]:
+        """The builds that the command makes between its plan and its deploys, by the workloads that run them."""
+        of_stacks = (by_workload(stack, self.options.due_builds(stack)) for stack in request)
+        return {name: build for builds in of_stacks for name, build in builds.items()}
 
     def apply(self, request: Sequence[FolderStack], generations: Mapping[str, int]) -> list[tuple[Goal, DeployEffects]]:
         """Deliver these stacks, unless one has left its entry in `generations`. The deploys go on afterwards."""
@@ -329,6 +331,16 @@ def workloads_in(stack: FolderStack) -> list[WorkloadSpec]:
     return [workload_of(service, stack.spec.name, "") for service in stack.spec.contents.services]
 
 
+def by_workload(stack: FolderStack, builds: Sequence[ServiceBuild]) -> dict[str, ServiceBuild]:
+    """The build of each workload that runs one of these. The job of a `release` shares one, and so may a service."""
+    found = {build.workload: build for build in builds}
+    by_repository = {repository(build.image): build for build in builds}
+    for spec in workloads_in(stack):
+        if build := by_repository.get(repository(spec.image)):
+            found.setdefault(spec.name, build)
+    return found
+
+
 # --- Responses
 
 
@@ -387,19 +399,18 @@ def _deployed_stack(view: KeyView) -> DeployedStack:
 
 
 def effects_of(
-    result: PlanView | ChangeView, builds: Sequence[ServiceBuild] = (), *, are_built: bool, is_code: bool = False
+    result: PlanView | ChangeView, builds: Mapping[str, ServiceBuild], *, are_built: bool, is_code: bool = False
 ) -> DeployEffects:
     """Parse a plan or a change. The rows of orphans are left out, since the comparison's notes name them.
 
-    builds: those that the command makes. is_code: it releases only builds, so each new image is one.
+    builds: those that the command makes, by workload. is_code: it releases only builds, so each new image is one.
     """
     plan = result["stack"]
     assert plan  # the request had only stacks
-    by_name = {build.workload: build for build in builds}
     services = [service for service in plan["services"] if service["change"] != "orphaned"]
     if not are_built:
-        services = [_with_new_build(service, by_name.get(service["name"])) for service in services]
-    new_builds = {service["name"] for service in services if _renews_build(service, by_name.get(service["name"]))}
+        services = [_with_new_build(service, builds.get(service["name"])) for service in services]
+    new_builds = {service["name"] for service in services if _renews_build(service, builds.get(service["name"]))}
     if is_code:
         new_builds = {one["name"] for one in services if one["change"] == "configured" and _has_new_image(one)}
     rest = (_apart_from_build(service) if service["name"] in new_builds else service for service in services)
