@@ -20,6 +20,7 @@ from skep.cli.waits.failed_release import may_roll_back, ways_back
 from skep.installation.builds.builder import is_outdated, keys_digest
 from skep.installation.builds.origins import Source
 from skep.model.builds.build_record import BuildRecord, image_of
+from skep.model.defaults import NEW_DEFAULTS
 from skep.model.spec import Key
 from skep.model.state import Deploy
 from tests.fakes.restic import REPOSITORY
@@ -45,6 +46,7 @@ class Shop:
         self.site = site
         self.laptop = site.laptop
         self.commits: dict[str, str] = {}
+        self.is_compose = False
         needs = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
         self.services: dict[str, dict[str, Any]] = {
             "migrate": {**BUILT, "command": ["exit 0"], "deploy": ONCE},
@@ -96,7 +98,8 @@ class Shop:
             commit(source, f"Release {version}")
         policy = {"to": REPOSITORY.name, "before_release": True, "while": "running"}
         volumes: dict[str, Any] = {mount.partition(":")[0]: {} for mount in self.services["db"]["volumes"]}
-        laptop.write("shop", top={"services": self.services, "volumes": volumes, "x-skep": {"backup": policy}})
+        settings = {"backup": policy, "compose": self.is_compose}
+        laptop.write("shop", top={"services": self.services, "volumes": volumes, "x-skep": settings})
         options = StackOptions(builds_again=True, is_outdated=partial(is_outdated, laptop.secrets))
         options = replace(options, **flags)
 
@@ -192,6 +195,8 @@ def test_a_release_prints_only_the_steps_that_it_has_seen(shop: Shop) -> None:
 
 @pytest.mark.slow
 def test_the_course_has_the_services_that_share_a_build(shop: Shop) -> None:
+    shop.laptop.folder.marker = shop.laptop.folder.marker.with_defaults(NEW_DEFAULTS)
+    shop.is_compose = True
     shop.keep_only_web()
     shop.services["web"]["image"] = "shop"
     shop.services["web"]["x-skep"]["release"] = ["exit 0"]
