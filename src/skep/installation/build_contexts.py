@@ -66,11 +66,18 @@ class CopiedFiles:
 
     def below(self, folder: str, skipped: Collection[str] = ()) -> Iterator[str]:
         """The copied files in a folder, at any depth, except in folders with the `skipped` names."""
-        for parent, folders, files in os.walk(self._root / folder) if self._patterns else ():
+        return filter(self.has, self._walk(folder, skipped) if self._patterns else ())
+
+    def offered(self, skipped: Collection[str]) -> Iterator[str]:
+        """All files that `.dockerignore` lets through, copied or not, except in folders with the `skipped` names."""
+        return (path for path in self._walk("", skipped) if not _is_ignored(path, self._rules))
+
+    def _walk(self, folder: str, skipped: Collection[str]) -> Iterator[str]:
+        for parent, folders, files in os.walk(self._root / folder):
             place = Path(parent).relative_to(self._root)
             names = sorted(set(folders).difference(skipped))
             folders[:] = [name for name in names if self._may_enter((place / name).as_posix())]
-            yield from filter(self.has, ((place / name).as_posix() for name in files))
+            yield from ((place / name).as_posix() for name in files)
 
     def _may_enter(self, folder: str) -> bool:
         return not _is_ignored(folder, self._rules) or any(rule.startswith(f"!{folder}/") for rule in self._rules)

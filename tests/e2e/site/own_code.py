@@ -121,8 +121,7 @@ class OwnProject:
 
     def _copy(self, *layers: str) -> None:
         for layer in layers:
-            # With the size and the time of the file that it replaces, a file would look unchanged to BuildKit.
-            shutil.copytree(FILES / "own_code" / layer, self.source, copy_function=shutil.copy, dirs_exist_ok=True)
+            shutil.copytree(FILES / "own_code" / layer, self.source, dirs_exist_ok=True)
 
     def _avoid_virtual_ips(self) -> None:
         """The machine of a test may lack IPVS."""

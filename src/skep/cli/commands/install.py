@@ -112,8 +112,6 @@ def install(
     options = StackOptions(adopt=allowed.adopt, no_backup=no_backup, rollback_on_failure=rollback_on_failure)
     options = replace(options, pull=Pull.TOO if pull else Pull.NO, builds_again=build, has_source=bool(settings.source))
     options = replace(options, losses=losses, fills=fills, is_dry_run=dry_run, verbose=verbose)
-    if allowed.restore:
-        exchange.take_for_rebuild({})  # the first plan needs an old folder's records, before any backup can be read
     leader = _leader(exchange, settings, terminal, allowed, program, options)
     terminal.cost = lambda: leader.cost
     if allowed.restore:
@@ -195,6 +193,8 @@ def _leader(
     options: StackOptions,
 ) -> ApiLeader:
     """The leader's side of the install."""
+    if allowed.restore:
+        exchange.take_for_rebuild({})  # the first plan needs an old folder's records, before any backup can be read
     secrets = exchange.secrets
     stacks = exchange.stacks()
     folder = secrets.folder

@@ -14,6 +14,7 @@ import sys
 import tempfile
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from skep.installation.builds.logins import lend_logins
 from skep.installation.builds.secret_steps import marked_keys
+from skep.installation.builds.uploads import linked_keys, upload_name
 from skep.model.domains.passwords import KEY_PATH
 from skep.model.errors import RefusedError, RejectedError, shortened
 from skep.specs.compose.builds import ServiceBuild, is_path
@@ -112,7 +114,7 @@ class Bake:
         options.append("--progress=plain")
         sys.stdout.flush()
         with tempfile.TemporaryDirectory(prefix="skep-bake-") as scratch:
-            content = self.file(images, Path(scratch))
+            content = await asyncio.to_thread(self.file, images, Path(scratch))
             environment = {**self._environment(), **variables, **lend_logins(self._logins, Path(scratch, "docker"))}
             process = await asyncio.create_subprocess_exec(
                 *_BAKE,
@@ -137,7 +139,7 @@ class Bake:
     def file(self, images: Mapping[str, str], scratch: Path | None = None) -> bytes:
         """The Compose file for bake. The services of `images` get those names.
 
-        A file that is to be built needs a `scratch` folder, for the Dockerfiles of builds with secrets.
+        A file that is to be built needs a `scratch` folder, for links to contexts and for changed Dockerfiles.
         The file must not be JSON. After an error in it, bake would read it in its own format, and find no target.
         """
         services: dict[str, dict[str, Any]] = {
@@ -172,8 +174,19 @@ class Bake:
         for key in keys.keys() & {"additional_contexts", "ssh"}:
             keys[key] = [f"{name}={self._absolute(path)}" if path else name for name, path in keys[key].items()]
         if scratch and build.secrets:
-            return marked_keys(keys, self._digests[build.service], scratch / f"service-{build.service}")
+            keys = marked_keys(keys, self._digests[build.service], scratch / f"service-{build.service}")
+        if scratch and is_path(build.context):
+            keys = linked_keys(keys, scratch / self._upload_names[build.service])
         return keys
+
+    @cached_property
+    def _upload_names(self) -> dict[str, str]:
+        """The name of each service's upload. Builds with equal keys share one reading of their files."""
+        names: dict[str, str] = {}
+        for build in (build for build in self._builds if is_path(build.context)):
+            first = next(other for other in self._builds if other.keys == build.keys)
+            names[build.service] = names.get(first.service) or upload_name(self._folder, build)
+        return names
 
     def _absolute(self, location: str) -> str:
         return str(local_path(self._folder, location)) if is_path(location) else location
