@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.cli.install import code_release
 from skep.cli.terminal.errors import ConnectionLostError
 from tests.git import git
 from tests.sim.deployers.job import Job
@@ -111,6 +112,25 @@ def test_of_two_racing_jobs_the_older_commit_loses(shop: Shop) -> None:
     shop.ci.after_build = lambda: Job(shop.site.admin, newer, "shop").skep("deploy shop --yes")
     assert "HEAD is older than the running commit" in shop.ci.refusal("deploy shop --yes")
     assert git(newer, "rev-parse", "HEAD")[:12] in shop.site.skep("stack services shop")
+
+
+def test_a_job_waits_for_a_release_that_begins_just_before_its_own(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    shop.commit("second")
+    older = shop.project.with_name("older")
+    git(shop.project, "clone", "--quiet", ".", str(older))
+    commit = shop.commit("third")
+    await_release = code_release.await_release
+
+    def lose_the_race(*arguments):
+        monkeypatch.setattr(code_release, "await_release", await_release)
+        await_release(*arguments)
+        with monkeypatch.context() as patch:
+            patch.setattr(code_release.CodeRelease, "finish", lambda *_, **__: None)
+            Job(shop.site.admin, older, "shop").skep("deploy shop --yes")
+
+    monkeypatch.setattr(code_release, "await_release", lose_the_race)
+    assert "waiting for its last release to end" in shop.ci.skep("deploy shop --yes")
+    assert commit[:12] in shop.site.skep("stack services shop")
 
 
 def test_an_upload_starts_again_after_a_change_of_leader(shop: Shop) -> None:

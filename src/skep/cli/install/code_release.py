@@ -55,10 +55,10 @@ class CodeRelease:
         why = plain(f"release: {subject[:SUBJECT_MAX]}" if subject else "skep deploy")
         body = {"builds": tags, "preview": self.preview, "why": why, **self.consent}
         for _ in range(ATTEMPTS):
+            generation = self.fetch().generation  # first, so that a release which the wait misses is a conflict
             await_release(self.client, self.target, WAIT_S)
-            view = self.fetch()
-            check(view)
-            if change := self._attempt({**body, "ifGeneration": view.generation}):
+            check(self.fetch())
+            if change := self._attempt({**body, "ifGeneration": generation}):
                 return change
         raise CommandError(f"nothing was deployed, because {self.stack} keeps changing. Repeat this command")
 
