@@ -2,6 +2,7 @@
 
 import json
 import re
+import signal
 import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ import pytest
 
 from skep.api.access import VIEWER_ROUTES
 from tests.e2e import laptop as laptops
-from tests.e2e.deployers.runner import certificate, open_tls_port, runner, step
+from tests.e2e.deployers.runner import PORT, certificate, open_tls_port, runner, step
 from tests.e2e.laptop import Laptop
 from tests.e2e.sandboxes.test_staging import add_staging, install_production, visit, watching
 from tests.e2e.site.django_project import STACK, DjangoProject, build_django, django_project
@@ -27,6 +28,8 @@ pytestmark = [pytest.mark.docker, pytest.mark.alone, pytest.mark.slow, pytest.ma
 
 PREVIEW = "album-pr-12"
 BIG = """RUN python3 -c "import os; f = open('/big', 'wb'); [f.write(os.urandom(2**20)) for _ in range(1024)]"\n"""
+UNDER_WAY_BYTES = 50 * 2**20
+UPLOAD_S = 900.0
 
 SWEEP = """
 import json, os, re, ssl, sys, urllib.error, urllib.request
@@ -170,15 +173,23 @@ def race(team: Team) -> None:
     assert team.project.state()["release"] == team.project.release
 
 
+def received_bytes(host: SshHost) -> int:
+    """The most that one of the open connections to the server has brought."""
+    connections = host.run(f"ss --tcp --info state established sport = :{PORT}")
+    return max(map(int, re.findall(r"bytes_received:(\d+)", connections)), default=0)
+
+
 @contextmanager
-def in_upload(job: Laptop) -> Iterator[list[str]]:
-    """Enter the block while an upload to staging is under way. The list then gets the output and the exit code."""
+def in_upload(job: Laptop, leader: SshHost) -> Iterator[list[str]]:
+    """Halt the job for the block, in its upload to staging. The list then gets the output and the exit code."""
     lines: list[str] = []
     with job.start("sh", "-c", "exec skep deploy staging --yes --no-watch 2>&1") as process:
         try:
-            lines.append(next(line for line in process.stdout if re.search(r"uploading .*, \d+% sent", line)))
+            eventually(lambda: received_bytes(leader) > UNDER_WAY_BYTES, True, within_s=UPLOAD_S)
+            process.send_signal(signal.SIGSTOP)
             yield lines
-            lines += [process.communicate(timeout=900)[0], f"exit code {process.returncode}"]
+            process.send_signal(signal.SIGCONT)
+            lines += [process.communicate(timeout=UPLOAD_S)[0], f"exit code {process.returncode}"]
         finally:
             process.kill()
             print(*lines, sep="\n")
@@ -194,12 +205,12 @@ def interrupt_large_uploads(team: Team) -> None:
     leader = team.leader()
     peak = "grep VmHWM /proc/$(systemctl show --value --property=MainPID skep)/status"
 
-    with in_upload(team.job(certificate(team.laptop, "contractor", "staging"))) as told:
+    with in_upload(team.job(certificate(team.laptop, "contractor", "staging")), leader) as told:
         team.laptop.skep("certs", "revoke", "contractor")
     assert told[-1] == "exit code 1" and "revoked" in told[-2]
     assert team.tags() == tags
 
-    with in_upload(team.job(team.dev_certificate)) as told:
+    with in_upload(team.job(team.dev_certificate), leader) as told:
         leader.run("systemctl kill --signal=KILL skep")
     assert told[-1] == "exit code 0"
     eventually(lambda: visit(project, "staging")["release"], project.release)
@@ -240,7 +251,7 @@ def test_a_pipeline_releases_without_root() -> None:
         with phase("deployers: the admin's part"), laptop.explaining_failures():
             laptop.hosts[1].run(CHOOSE_CONTAINERD)
             build_django(engine)
-            install_production(project)
+            install_production(project, "--start-first", "yes")  # otherwise the crash would leave the site down
             open_tls_port(laptop)
             laptop.install()
             add_staging(project)

@@ -64,8 +64,8 @@ def watching(project: DjangoProject) -> Iterator[list[tuple[int, str]]]:
         visitor.join()
 
 
-def install_production(project: DjangoProject) -> None:
-    """The project gets a mail worker and a key for payments, and migrates by `release`."""
+def install_production(project: DjangoProject, *flags: str) -> None:
+    """The project gets a mail worker and a key for payments, and migrates by `release`. `skep add` gets the flags."""
     laptop = project.laptop
     file = project.source / "compose.yaml"
     compose = YAML().load(file)
@@ -78,7 +78,7 @@ def install_production(project: DjangoProject) -> None:
     with (project.source / ".env").open("a") as dotenv:
         dotenv.write(f"PAYMENT_KEY={SECRET_PREFIX}payments\n")
     commit(project.source, "Send mails")
-    project.move_in()
+    project.move_in(*flags)
     file = laptop.folder / "stacks" / STACK / "compose.yaml"
     stack = YAML().load(file)
     stack["services"]["web"]["x-skep"]["release"] = "python3 manage.py migrate"
