@@ -25,6 +25,7 @@ from skep.model.installation.rebuild import Rebuild
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.planner.installation.rebuild_stacks import as_it_ran, choose_images
 from skep.planner.volume_backups.restic_tags import BUILD_TAG, ORIGIN_TAG
+from tests.fakes.engine_local import LocalCalls
 from tests.fakes.restic import REPOSITORY, SimRepository, SimSnapshot
 from tests.installation.old_records import write_records
 from tests.sim.installation.test_rebuild import DB, WEB, Admin, new_site, retag
@@ -76,6 +77,10 @@ def saved_tags(admin: Admin, stack: str = "shop") -> list[str]:
 
 def running_tag(admin: Admin, service: str = "shop_files") -> str:
     return admin.running_image(service).rpartition(":")[2]
+
+
+def has_data(admin: Admin) -> bool:
+    return any(admin.restic.content(engine, "shop_data") for engine in admin.engines)
 
 
 def unsaved(admin: Admin) -> list[str]:
@@ -353,6 +358,31 @@ def test_a_damaged_build_fails_only_its_stack(admin: Admin) -> None:
     with pytest.raises(CommandError, match=r"build docs/web:v2.*cannot be loaded from repository offsite"):
         admin.rebuild()
     assert admin.rows() == BACK
+
+
+@pytest.mark.guard
+def test_no_data_is_restored_for_a_damaged_build(admin: Admin) -> None:
+    """The user may then choose an older backup, which a volume with data would not get."""
+    admin.restic.repository.lost_rows.update(row for saved in snapshots(admin) for row in saved.content.rows)
+    with pytest.raises(CommandError, match=r"build shop/files:v1.*cannot be loaded"):
+        admin.rebuild()
+    assert not has_data(admin)
+
+
+def test_the_data_is_restored_while_the_builds_are_copied(admin: Admin, monkeypatch: pytest.MonkeyPatch) -> None:
+    load = LocalCalls.load_images
+    seen = []
+
+    async def slow_copy(engine: LocalCalls, tar) -> None:
+        if any(image_of("shop/files", "v1") in holder.images for holder in admin.engines):
+            await asyncio.sleep(50)
+            seen.append((has_data(admin), admin.site.site.swarm.services.find("shop_db")))
+        await load(engine, tar)
+
+    monkeypatch.setattr(LocalCalls, "load_images", slow_copy)
+    admin.rebuild()
+    assert (True, None) in seen
+    assert (admin.rows(), running_tag(admin)) == (BACK, "v1")
 
 
 def test_an_unreadable_repository_is_not_taken_for_one_without_builds(admin: Admin) -> None:

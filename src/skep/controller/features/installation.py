@@ -55,7 +55,7 @@ class InstallationFeature(Feature):
             clock,
         )
         self.gate = RebuildGate(
-            rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, clock
+            rebuilds, core.catalog, world.clusters, core.pins, backups.transfers, sets.transfers, core.builds, clock
         )
 
     async def record_install(self, expected: ExpectedServers) -> ExpectedServers:

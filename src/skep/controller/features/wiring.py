@@ -185,6 +185,8 @@ def _connect_deploy_gates(features: Features) -> None:
         core.event_log,
     )
     gates.append(features.objects.trials.gate)  # the domains that answer, before a backup stops any
+    if features.installation:
+        gates.append(features.installation.gate.begin_early)
     gates.append(release_backups.copies_gate)  # the copies of builds, which dumps and restores may run too
     if features.installation:
         gates.append(features.installation.gate)  # a rebuild's restore

@@ -8,14 +8,17 @@ import asyncio
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 
+from skep.controller.builds.builds import Builds
 from skep.controller.clusters.registry import ClusterRegistry
 from skep.controller.stack_backups.transfers import StackTransfers
 from skep.controller.state.documents import Documents
 from skep.controller.state.specs import SpecCatalog
+from skep.controller.state.stack_builds import builds_of
 from skep.controller.state.stack_history import current_deploy, is_deploy_open, since_deletion, stack_of
 from skep.controller.state.stack_workloads import OwnedWorkloads, wanted_workloads
 from skep.controller.volume_backups.transfers import Transfers
 from skep.controller.volume_pins import Pins
+from skep.model.builds.builds import is_build
 from skep.model.docker.images import same_image
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.installation.rebuild import Fill, Rebuild
@@ -23,8 +26,9 @@ from skep.model.spec import Key, Kind
 from skep.model.stack_backups.stack_transfers import StackTransfer, StackTransferKind, StackTransferRequest
 from skep.model.volume_backups.transfers import Transfer, TransferKind, TransferRequest
 from skep.planner.installation.rebuild import awaited_volumes
+from skep.planner.render.service_spec import image_of
 from skep.planner.stacks.delivery import needs_of
-from skep.planner.stacks.deploy import Gated
+from skep.planner.stacks.deploy import OPEN, Gated
 from skep.ports import Clock
 from skep.store.documents import SpecDocument
 
@@ -50,7 +54,23 @@ class RebuildGate:
     pins: Pins
     transfers: Transfers
     sets: StackTransfers
+    builds: Builds
     clock: Clock
+
+    async def begin_early(self, document: SpecDocument, cluster: str) -> Gated:
+        """Implements `reconciler.Gate`, and is always open: start the restores while the builds are being copied.
+
+        A build that no node has may yet fail to load. The user may then choose another backup, so no data is restored.
+        """
+        builds = builds_of(document)
+        if not builds or await self.documents.get(cluster) is None:
+            return OPEN
+        spread = self.builds.spread(cluster)
+        is_copying = all(map(spread.holders, builds)) and any(map(spread.lacking, builds))
+        loaders = (service for service in stack_of(document.spec).contents.services if service.options.dump_of)
+        if is_copying and not any(is_build(image_of(service.body)) for service in loaders):
+            await self(document, cluster)  # the call in its own turn judges the result
+        return OPEN
 
     async def __call__(self, document: SpecDocument, cluster: str) -> Gated:
         if (rebuild := await self.documents.get(cluster)) is None:
