@@ -157,3 +157,23 @@ def test_a_rebuild_brings_the_released_code_back(shop: Shop) -> None:
     shop.site.start_server()
     shop.site.skep("install --restore --yes")
     assert shop.image() == released
+
+
+def test_a_deployer_can_release_a_stack_that_came_back_with_an_older_build(shop: Shop) -> None:
+    shop.file["x-skep"] = {"backup": "offsite"}
+    shop.web["volumes"] = ["uploads:/uploads"]
+    shop.file["volumes"] = {"uploads": {}}
+    shop.deliver()
+    shop.site.skep("stack backup shop --wait")
+    at_backup = shop.image()
+    shop.release("second")
+    shop.site.sleep(600)
+    shop.site.lose_all_hosts()
+    shop.site.start_server()
+    assert "as at the backup" in shop.site.skep("install --restore --yes")
+    assert shop.image() == at_backup
+    shop.site.skep("resume --yes")
+    shop.ci = Job(shop.site.admin, shop.project, "shop")
+    third = shop.release("third")
+    shop.site.skep("install --yes")
+    assert shop.image() == third != at_backup

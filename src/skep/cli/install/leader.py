@@ -293,6 +293,7 @@ class ApiLeader:
             self.rebuilder.take_builds = partial(self._take_builds, self.exchange)
         self.rebuilder.deliver(client, require_lock, self._told, self.options)
         if self.exchange:
+            self.exchange.send_projects(client, self.rebuilder.with_other_builds)
             self.exchange.send(client)
 
     def _take_builds(self, exchange: RecordExchange, records: Records) -> None:

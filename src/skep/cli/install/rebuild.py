@@ -30,7 +30,7 @@ from skep.model.stack_backups.gaps import GapKind
 from skep.planner.domains.certificates import may_use_lets_encrypt, orders_at_start
 from skep.planner.domains.proxies import is_proxy_spec
 from skep.planner.installation.rebuild import covers_of, old_hosts, without_data
-from skep.planner.installation.rebuild_stacks import as_it_ran
+from skep.planner.installation.rebuild_stacks import as_it_ran, differs_only_in_builds
 from skep.planner.sandboxes.rehearsals import keeps_ports, remote_volumes
 from skep.planner.stack_backups.gaps import ClusterContents, gaps
 from skep.planner.stack_backups.serving import serving
@@ -65,7 +65,8 @@ class Rebuilder:
     The volumes `empty` start without their data. Backups after `at_s` do not count. `pause` sets `is_paused`. A *cover*
     pairs a volume with a repository that backs it up.
 
-    `take_builds` must put the builds that it is given into `stacks`.
+    `take_builds` must put the builds that it is given into `stacks`. `with_other_builds` has the delivered mark of each
+    stack that differs from the folder only in its builds.
     """
 
     def __init__(
@@ -102,6 +103,7 @@ class Rebuilder:
         self._covered = sorted({*searched, *(cover.volume for cover in covers)})
         self.is_paused = False
         self.take_builds: Callable[[Records], None] | None = None
+        self.with_other_builds: dict[str, str] = {}
         self._shown_gaps: Collection[str] = ()
         self._gaps: list[str] = []
         self._backups: list[str] = []
@@ -288,6 +290,9 @@ class Rebuilder:
         if blocked == set(due):
             return [*self.stacks]  # the error follows at once
         stacks = [_as_it_ran(stack, plan["ran"].get(stack.spec.name)) for stack in self.stacks]
+        for written, as_ran in zip(self.stacks, stacks, strict=True):
+            if as_ran is not written and differs_only_in_builds(written.spec, as_ran.spec):
+                self.with_other_builds[written.spec.name] = as_ran.mark
         sections = {
             "Restore": plan["restores"],
             "The folder differs from the backup": plan["differences"],

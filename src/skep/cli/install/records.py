@@ -1,7 +1,7 @@
 """Exchanges build records with the servers, and hands over those in the `builds.json` of an old folder."""
 
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
@@ -230,6 +230,16 @@ class RecordExchange:
             stacks = [*(self._delivered[stack.spec.name] for stack in stacks if stack.earlier_mark), *stacks]
             sent = [(stack, DeliveredProject(self._project_of(stack), self._pattern_of(stack))) for stack in stacks]
             _with_retries(client, lambda: send_records(client, sent, are_fresh=are_fresh))
+
+    def send_projects(self, client: Client, marks: Mapping[str, str]) -> None:
+        """Let deployers release the stacks that were delivered under these marks, with other builds than their own."""
+        sent = []
+        for stack in self._with_builds():
+            if mark := marks.get(stack.spec.name):
+                without_records = replace(stack, stack=replace(stack.stack, builds=()), mark=mark)
+                sent.append((without_records, DeliveredProject(self._project_of(stack))))
+        if sent:
+            _with_retries(client, lambda: send_records(client, sent, are_fresh=False))
 
     def _pattern_of(self, staging: FolderStack) -> PreviewPattern | None:
         """The pattern of a staging's previews. None if its file cannot be one, which an admin's `--as` explains."""

@@ -9,7 +9,7 @@ import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from skep.model.builds.builds import readable
+from skep.model.builds.builds import is_build, readable
 from skep.model.docker.images import is_of_tag
 from skep.model.errors import RefusedError
 from skep.model.installation.rebuild import Rebuild, RebuildImages
@@ -56,6 +56,13 @@ def as_it_ran(stack: StackSpec, ran: Mapping[str, str]) -> StackSpec:
         needs = tuple(need for need in service.depends_on if need.service in kept)
         services.append(replace(_with_recorded(service, ran[f"{stack.name}_{service.name}"]), depends_on=needs))
     return replace(stack, contents=replace(stack.contents, services=tuple(services)))
+
+
+def differs_only_in_builds(stack: StackSpec, as_ran: StackSpec) -> bool:
+    """Whether a stack `as_it_ran` has all of the folder's services, and the folder's images unless they are built."""
+    images = {service.name: image_of(service.body) for service in as_ran.contents.services}
+    pairs = ((image_of(service.body), images.get(service.name, "")) for service in stack.contents.services)
+    return all(written == ran or (is_build(written) and is_build(ran)) for written, ran in pairs)
 
 
 def _with_recorded(service: StackService, recorded: str) -> StackService:
