@@ -108,3 +108,10 @@ def test_the_proxys_own_503_means_a_missing_router() -> None:
 def test_the_503_of_a_url_may_mean_a_missing_router() -> None:
     [target] = targets_of("web", ServiceOptions(url="https://shop.test/up"))
     assert "deploy.labels" in serving_advice(Result(target, UrlReply("", 503)))
+
+
+def test_only_a_connection_that_was_not_made_blames_the_firewall() -> None:
+    for is_stalled in (False, True):
+        reply = UrlReply("no response within 10 s", fault=UrlFault.CONNECTION, is_stalled=is_stalled)
+        advice = serving_advice(Result(SHOP, reply, (ProxyReply(PROXY, reply),)))
+        assert ("firewall" in advice, "busy" in advice) == (not is_stalled, is_stalled)

@@ -84,7 +84,10 @@ def _servers_of_folder() -> Client | None:
     except SkepError as error:
         raise CommandError(f"{error}\nUntil this is fixed, name a manager with --server ssh://USER@HOST") from error
     path, marker = found
-    advice = f"The managers come from {path}. `skep install` starts or repairs their servers."
+    advice = (
+        f"The managers come from {path}. `skep install` starts or repairs their servers. "
+        "If all hosts have lost their data, add --restore."
+    )
     if not marker.swarm_id:
         advice = f"{path} has not been installed yet: run `skep install`."
     client = installed_servers(logins, advice)

@@ -58,8 +58,9 @@ def add_sandbox(
     say(f"Wrote {display_path(folder.stacks_path / name / STACK_FILE_NAMES[0])}, which is yours to edit.")
     if harmless:
         say(plain(f"It inherits these variables, whose values are no secrets: {', '.join(harmless)}."))
-    say(*map(plain, _report(sketch, secrets)), *map(plain, _next_steps(sketch, secrets, stacks)))
+    say(*map(plain, _report(sketch, secrets)))
     _require_deployable(sketch, secrets)
+    say(*map(plain, _next_steps(sketch, secrets, stacks)))
 
 
 def _check_secrets(name: str, original: FolderStack) -> None:

@@ -65,7 +65,7 @@ def _policy_and_proof(found: StackBackupsView) -> Iterator[str]:
     yield plain(f"Policy: {found['policy'] or 'none'}")
     if proof := found["lastProof"]:
         yield f"Last {proof_verb(proof)}: {moment(proof['endedSeconds'])}, {proof_text(proof)}"
-        yield from contents_lines(proof)
+        yield from contents_lines(proof, "then had")
     else:
         yield f"Last proven: never{_drill_advice(found)}"
 

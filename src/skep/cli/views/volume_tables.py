@@ -222,12 +222,12 @@ def parts_text(view: SetView) -> str:
     return ", ".join(part["volume"] + (" (dump)" if part["service"] else " (files)") for part in view["parts"])
 
 
-def contents_lines(transfer: StackTransfer) -> Iterator[str]:
+def contents_lines(transfer: StackTransfer, verb: str = "has") -> Iterator[str]:
     """Say what a restore or drill has found in each dump."""
     for part in transfer["parts"]:
         if found := part.get("contents"):
             contents = Contents(found["databases"], found["tables"], found["rows"], tuple(found["names"]))
-            yield plain(f"The dump of {transfer['stack']}_{part['service']} has {contents_text(contents)}.")
+            yield plain(f"The dump of {transfer['stack']}_{part['service']} {verb} {contents_text(contents)}.")
 
 
 def proof_verb(proven: Proven) -> str:

@@ -26,6 +26,7 @@ _LOOP = (
 )
 _CDN = "A CDN or balancer in front must call port 443 with HTTPS: see docs/domains.md#a-cdn-in-front."
 _LOGS = "See the logs of the service and of its proxy."
+_STALLED = f"The connection was made, so the service may be busy, or its host may be down. {_LOGS}"
 _LOGIN = "Use a path that needs no login, or set x-skep.expect_status."
 _PORT = "The proxy may not reach the service. Check the port in its labels, and that both share a network."
 _OF_URLS: dict[UrlFault | int, str] = {
@@ -128,6 +129,8 @@ def url_advice(check: UrlCheck, reply: UrlReply) -> str:
     """The advice that one reply allows, without knowledge of the proxies."""
     if reply.is_endless:
         return _LOOP
+    if reply.is_stalled:
+        return _STALLED
     if check.misses_router(reply):
         return _NO_ROUTER
     if check.expect_status and 0 < reply.status < HTTPStatus.INTERNAL_SERVER_ERROR:
@@ -152,6 +155,8 @@ def proxy_advice(check: UrlCheck, one: ProxyReply) -> str:
             f"skep {finding} the log of {one.proxy.service}. The proxy may still be ordering "
             "a certificate, or have no router for the name. For a private CA, set x-skep.ca_file."
         )
+    if one.reply.is_stalled:
+        return _STALLED
     return _OF_DOMAINS.get(one.reply.fault or one.reply.status) or url_advice(check, one.reply)
 
 

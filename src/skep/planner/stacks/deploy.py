@@ -52,7 +52,7 @@ LONG_JOB_S = 600.0
 STEADY_AGE_S = 2.0
 """The age up to which an observation from before a service's turn shows that it is ready."""
 
-_KILLED = "an old container was killed: handle SIGTERM, or raise `stop_grace_period`"
+_KILLED = "an old container was killed: handle SIGTERM, or raise `stop_grace_period` for later releases"
 _MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
 
