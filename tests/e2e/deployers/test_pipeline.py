@@ -173,19 +173,19 @@ def race(team: Team) -> None:
     assert team.project.state()["release"] == team.project.release
 
 
-def received_bytes(host: SshHost) -> int:
-    """The most that one of the open connections to the server has brought."""
-    connections = host.run(f"ss --tcp --info state established sport = :{PORT}")
+def received_bytes(hosts: list[SshHost]) -> int:
+    """The most that one open connection has brought to a TLS port."""
+    connections = "".join(host.run(f"ss --tcp --info state established sport = :{PORT}") for host in hosts)
     return max(map(int, re.findall(r"bytes_received:(\d+)", connections)), default=0)
 
 
 @contextmanager
-def in_upload(job: Laptop, leader: SshHost) -> Iterator[list[str]]:
+def in_upload(job: Laptop) -> Iterator[list[str]]:
     """Halt the job for the block, in its upload to staging. The list then gets the output and the exit code."""
     lines: list[str] = []
     with job.start("sh", "-c", "exec skep deploy staging --yes --no-watch 2>&1") as process:
         try:
-            eventually(lambda: received_bytes(leader) > UNDER_WAY_BYTES, True, within_s=UPLOAD_S)
+            eventually(lambda: received_bytes(job.hosts) > UNDER_WAY_BYTES, True, within_s=UPLOAD_S)
             process.send_signal(signal.SIGSTOP)
             yield lines
             process.send_signal(signal.SIGCONT)
@@ -205,12 +205,12 @@ def interrupt_large_uploads(team: Team) -> None:
     leader = team.leader()
     peak = "grep VmHWM /proc/$(systemctl show --value --property=MainPID skep)/status"
 
-    with in_upload(team.job(certificate(team.laptop, "contractor", "staging")), leader) as told:
+    with in_upload(team.job(certificate(team.laptop, "contractor", "staging"))) as told:
         team.laptop.skep("certs", "revoke", "contractor")
     assert told[-1] == "exit code 1" and "revoked" in told[-2]
     assert team.tags() == tags
 
-    with in_upload(team.job(team.dev_certificate), leader) as told:
+    with in_upload(team.job(team.dev_certificate)) as told:
         leader.run("systemctl kill --signal=KILL skep")
     assert told[-1] == "exit code 0"
     eventually(lambda: visit(project, "staging")["release"], project.release)
