@@ -129,7 +129,7 @@ def test_an_own_dockerfile_gets_its_public_arguments() -> None:
 
 def test_django_collects_its_static_files_with_placeholders_on_one_line(plan: Plan) -> None:
     runtime = plan(DJANGO, GUNICORN, "SHOP_SECRET_KEY", "STRIPE_TOKEN", "$(id)_SECRET_KEY")
-    assert steps(runtime) == [
+    assert [step for step in steps(runtime) if not step.startswith(("RUN printf", " "))] == [
         "FROM python:3.13",
         "RUN useradd --uid 1000 --create-home app && install -d -o app -g app /app",
         "USER 1000:1000",
@@ -142,7 +142,7 @@ def test_django_collects_its_static_files_with_placeholders_on_one_line(plan: Pl
         "RUN SECRET_KEY=only-for-the-build DJANGO_SECRET_KEY=only-for-the-build "
         "DATABASE_URL=postgres://build@localhost/build SHOP_SECRET_KEY=only-for-the-build "
         "python manage.py collectstatic --noinput",
-        'CMD ["gunicorn", "shop.wsgi"]',
+        'CMD ["drain-gunicorn", "gunicorn", "shop.wsgi"]',
     ]
     assert (runtime.offered_release, runtime.notes) == ("python manage.py migrate --noinput", ())
 
@@ -303,6 +303,19 @@ def test_a_version_file_outranks_a_range(plan: Plan, files: Files, image: str) -
 )
 def test_only_shell_syntax_gets_a_shell(line: str, words: tuple[str, ...]) -> None:
     assert start_words(line) == words
+
+
+@pytest.mark.parametrize(
+    ("line", "drains"),
+    [
+        *((line, True) for line in (GUNICORN, "uv run gunicorn a", "migrate && gunicorn a -b :$PORT")),
+        *((line, False) for line in ("uvicorn a", "./serve", "sh -c 'gunicorn a'", "gunicorn a|tee", "gunicorn a; b")),
+    ],
+)
+def test_only_a_gunicorn_that_gets_the_signal_is_drained(plan: Plan, line: str, drains: bool) -> None:
+    """Any other first process may ignore SIGTERM and go on serving. As the script's child, it would end at once."""
+    dockerfile = plan(PIP, line).dockerfile
+    assert ('CMD ["drain-gunicorn", ' in dockerfile, "/bin/drain-gunicorn" in dockerfile) == (drains, drains)
 
 
 @given(st.text())

@@ -2,7 +2,9 @@
 
 import json
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from threading import Event
 
 import pytest
 
@@ -42,6 +44,8 @@ def test_django_with_pip(new_project: NewProject) -> None:
     laptop.skep("env", "set", project.name, "DYNO=web")
     check_life(project, "--inherit", "DYNO", "--env", "SECRET_KEY=only-for-staging")
     assert "teal" in project.get("/static/shop.css")
+    with laptop.explaining_failures():
+        check_queue_is_served(project)
 
 
 def test_fastapi_with_uv(new_project: NewProject) -> None:
@@ -101,6 +105,30 @@ def check_second_release(project: OwnProject) -> None:
     eventually(project.state, settled(2, len(responses) + 2))
     for process in PROCESSES:
         eventually(lambda name=process: laptop.skep("logs", project.name, name).count(LAST_WORDS), 1, poll_s=3)
+
+
+def check_queue_is_served(project: OwnProject) -> None:
+    """With Gunicorn's default of one request at a time, three of four visitors always wait in its queue."""
+    laptop = project.laptop
+    laptop.skep("env", "set", project.name, "GUNICORN_CMD_ARGS=--threads=1")
+    laptop.skep("deploy", project.name, "--yes")
+    is_over = Event()
+
+    def visit() -> int:
+        count = 0
+        while not is_over.is_set():
+            project.get("/orders?seconds=1")
+            count += 1
+        return count
+
+    with ThreadPoolExecutor(4) as threads:
+        visitors = [threads.submit(visit) for _ in range(4)]
+        try:
+            laptop.skep("restart", project.name, "web", "--wait")
+        finally:
+            is_over.set()
+    assert all(visitor.result() > 1 for visitor in visitors)
+    eventually(lambda: laptop.skep("logs", project.name, "web").count(LAST_WORDS), 3, poll_s=3)
 
 
 def check_staging(project: OwnProject, *flags: str) -> None:

@@ -88,14 +88,25 @@ def command_notes(lines: Sequence[str]) -> Iterator[str]:
         if words[0] in ("uvicorn", "hypercorn", "daphne") and not has_address:
             option = "--host" if words[0] == "uvicorn" else "--bind"
             yield f"{words[0]} listens only inside its container, unless its command has `{option} 0.0.0.0`"
-    for line in lines:
-        tokens = _tokens(line)
-        last = [*takewhile(lambda token: token not in ("&&", "||", ";"), reversed(tokens))][::-1]
-        is_wrapped = any(_REDIRECTION.fullmatch(token) for token in last) or last[:2] == ["sh", "-c"]
-        if {"|", "&"}.intersection(tokens):
-            yield f"{quoted(line)} runs several processes, so SIGTERM will not reach the server. Give each a service"
-        elif is_wrapped and not any(token.split()[:1] == ["exec"] for token in last):
-            yield f"a shell in {quoted(line)} keeps SIGTERM from the server. Put `exec` before the server's command"
+    yield from filter(None, map(_signal_note, lines))
+
+
+def signalled_program(line: str) -> str:
+    """The program that gets the SIGTERM of a start command, or "" if a shell keeps it."""
+    commands = simple_commands(line)
+    return commands[-1][0] if commands and not _signal_note(line) else ""
+
+
+def _signal_note(line: str) -> str:
+    """Why SIGTERM does not reach the last command of a line, or "" if it does."""
+    tokens = _tokens(line)
+    last = [*takewhile(lambda token: token not in ("&&", "||", ";"), reversed(tokens))][::-1]
+    is_wrapped = any(_REDIRECTION.fullmatch(token) for token in last) or last[:2] == ["sh", "-c"]
+    if {"|", "&"}.intersection(tokens):
+        return f"{quoted(line)} runs several processes, so SIGTERM will not reach the server. Give each a service"
+    if is_wrapped and not any(token.split()[:1] == ["exec"] for token in last):
+        return f"a shell in {quoted(line)} keeps SIGTERM from the server. Put `exec` before the server's command"
+    return ""
 
 
 def _tokens(line: str) -> list[str]:

@@ -4,12 +4,19 @@ import re
 from collections.abc import Collection, Iterator
 
 from skep.installation.runtimes.code import Code, Table
-from skep.installation.runtimes.commands import check_commands, command_notes, simple_commands, start_words
+from skep.installation.runtimes.commands import (
+    check_commands,
+    command_notes,
+    signalled_program,
+    simple_commands,
+    start_words,
+)
 from skep.installation.runtimes.django import Django, find_django
 from skep.installation.runtimes.ignore_file import ignore_file_text, ignore_notes
 from skep.installation.runtimes.node import plan_assets
 from skep.installation.runtimes.runtime import COPY, GUIDE, USER, Runtime, dockerfile_text, unsupported
 from skep.installation.runtimes.versions import Versions, version_files
+from skep.model.swarm.stop_signals import DRAIN_GUNICORN
 
 _PYPROJECT = "pyproject.toml"
 _REQUIREMENTS = "requirements.txt"
@@ -29,6 +36,14 @@ _NAMES_FILES = re.compile(r"(?m)^[ \t]*(?:-(?!-hash)|\.|[^#\s]*/)|file:")
 _PIPFILE_VERSION = re.compile(r"""(?m)^[ \t]*python_(?:full_)?version[ \t]*=[ \t]*["'](3\.[0-9.]+)["']""")
 _UV_RANGE = re.compile(r"[0-9<>=!~,.* ]{1,60}")
 
+_DRAIN_STEP = rf"""# Gunicorn drops its queue of requests at SIGTERM, so it gets that signal once the queue is empty.
+RUN printf '%s\n' '#!/bin/bash' \
+  'stop() {{ while grep -qsE " 0A [0-9A-F]+:0*[1-9A-F]" /proc/net/tcp*; do sleep 0.1; done; kill $!; }}' \
+  'trap stop TERM; "$@" &' \
+  'while kill -0 $! 2>/dev/null; do wait $!; done; wait $!' \
+  >/usr/local/bin/{DRAIN_GUNICORN} && chmod +x /usr/local/bin/{DRAIN_GUNICORN}"""
+"""The pattern finds a listening socket (state 0A) with connections in its queue. Each signal ends a `wait` early."""
+
 
 def plan_python(code: Code, web_command: str, sample_names: Collection[str]) -> Runtime:
     """The image of a project with one of the MANIFESTS. Raises RefusedError."""
@@ -42,11 +57,13 @@ def plan_python(code: Code, web_command: str, sample_names: Collection[str]) -> 
     check_commands(simple_commands(web_command), advice)
     version = _PYTHON.choose(_version_wishes(code, pyproject))
     assets = plan_assets(code, sample_names)
+    drains = signalled_program(web_command) == "gunicorn"
     steps = (
         assets.stage,
         f"FROM python:{version}",
         *assets.tools,
         f"RUN pip install --no-cache-dir {_uv_requirement(pyproject)}" if installer == "uv" else "",
+        _DRAIN_STEP if drains else "",
         "RUN useradd --uid 1000 --create-home app && install -d -o app -g app /app",
         f"USER {USER}",
         "WORKDIR /app",
@@ -61,7 +78,7 @@ def plan_python(code: Code, web_command: str, sample_names: Collection[str]) -> 
     other_release = "alembic upgrade head" if code.has("alembic.ini") else ""
     return Runtime(
         summary=f"Python {version} with {installer}" + (", for Django" if django else ""),
-        dockerfile=dockerfile_text(steps, command),
+        dockerfile=dockerfile_text(steps, (DRAIN_GUNICORN, *command) if drains else command),
         dockerignore=ignore_file_text(code),
         command=command,
         arguments=assets.arguments,

@@ -26,7 +26,7 @@ class Runtime:
 
     summary: the language and its tools, for the user: `Node 24 with pnpm 10`.
     dockerfile, dockerignore: the texts of DOCKERFILE_PATH and IGNORE_FILE_PATH.
-    command: the image's CMD, which starts the web process. The image has bash, and declares no port.
+    command: what the image's CMD runs to start the web process. The image has bash, and declares no port.
     arguments: the variables that the build takes as arguments of the same names. None of them is a secret.
     release_check: a command for `sh` that must pass before each release command. Empty if there is none.
     offered_release: a migration for `sh`, to offer if the project names no release command. Empty if there is none.

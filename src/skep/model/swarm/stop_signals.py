@@ -4,8 +4,11 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+DRAIN_GUNICORN = "drain-gunicorn"
+"""The script in a written Dockerfile that passes SIGTERM on to Gunicorn."""
+
 _TOLERATED = {
-    **dict.fromkeys(("gunicorn", "uvicorn", "redis-server", "valkey-server"), ("TERM",)),
+    **dict.fromkeys(("gunicorn", DRAIN_GUNICORN, "uvicorn", "redis-server", "valkey-server"), ("TERM",)),
     **dict.fromkeys(("mysqld", "mariadbd", "mongod", "memcached"), ("TERM",)),
     "nginx": ("QUIT",),
     "postgres": ("INT", "TERM"),
