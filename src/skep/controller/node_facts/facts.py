@@ -126,21 +126,22 @@ class NodeFacts:
             return "@" in image or await manager.image(image) is not None
 
     async def image_of(self, cluster: str) -> str:
-        """The image of the probes, for a user who waits. Any earlier answer of the registry does."""
+        """The image of the probes, as a node may have it already. A user waits, so no registry is asked."""
         async with self.jobs.manager(cluster) as manager:
-            return await self._image(cluster, manager, is_urgent=True)
+            return await self._example(cluster, manager) or await self.image.last_known(cluster, manager)
 
     async def _nodes(self, cluster: str) -> list[Node]:
         async with self.jobs.manager(cluster) as manager:
             return sorted(await manager.nodes(), key=lambda node: node.id)
 
-    async def _image(self, cluster: str, manager: Engine, *, is_urgent: bool = False) -> str:
-        """Choose the probes' image: the example's if all nodes get it from their groups, or else the helper image.
+    async def _image(self, cluster: str, manager: Engine) -> str:
+        return await self._example(cluster, manager) or await self.image.reference(cluster, manager)
+
+    async def _example(self, cluster: str, manager: Engine) -> str:
+        """The example's image if all nodes get it from their groups, or else "". The probes prefer it to the helper.
 
         The example's image is busybox too. Under its alias, no registry can supply another one.
         """
         copied = alias(EXAMPLE_IMAGE)
         has_example = self.image.name == HELPER_IMAGE and await manager.image(copied) is not None
-        if has_example and await self.group_images.reaches_all(cluster, EXAMPLE_IMAGE, manager):
-            return copied
-        return await self.image.reference(cluster, manager, is_urgent=is_urgent)
+        return copied if has_example and await self.group_images.reaches_all(cluster, EXAMPLE_IMAGE, manager) else ""

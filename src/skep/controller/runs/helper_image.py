@@ -36,9 +36,7 @@ class HelperImage:
         if "@" not in known:
             if local := await self._without_registry(manager):
                 return local
-            stored = await self._stored.get(cluster)
-            if stored and is_of_tag(stored.reference, self.name):
-                known = stored.reference
+            known = await self._stored_digest(cluster) or known
             if known and is_urgent:
                 return known
             with suppress(RegistryError):
@@ -48,6 +46,14 @@ class HelperImage:
         if "@" in known:
             await self._store(cluster, known)
         return known
+
+    async def last_known(self, cluster: str, manager: Engine) -> str:
+        """The reference under which a node may have the image already. No registry is asked."""
+        return await self._without_registry(manager) or await self._stored_digest(cluster) or self.name
+
+    async def _stored_digest(self, cluster: str) -> str:
+        stored = await self._stored.get(cluster)
+        return stored.reference if stored and is_of_tag(stored.reference, self.name) else ""
 
     async def _without_registry(self, manager: Engine) -> str:
         """The reference if the image was copied, built or loaded, or if the setting has a digest. Otherwise ""."""
