@@ -21,8 +21,8 @@ pytestmark = pytest.mark.docker
 
 MTU = "com.docker.network.driver.mtu"
 BLOCK = ("INPUT", "-p", "udp", "--dport", "4789", "-j", "DROP")
-OF_SITES = {Check.PORTS, Check.PROXIES, Check.DOMAINS, Check.IPV6, Check.TRAFFIC}
-"""These checks report only on stacks' ports, proxies, domains and public addresses, which the quickstart lacks."""
+OF_SITES = {Check.PORTS, Check.PROXIES, Check.DOMAINS, Check.IPV6, Check.TRAFFIC, Check.PASSWORDS}
+"""These checks report only on stacks' ports, proxies, domains, addresses and passwords, which the quickstart lacks."""
 
 Findings = dict[tuple[str, str, str], dict[str, str]]
 
