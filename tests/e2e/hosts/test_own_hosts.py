@@ -128,7 +128,7 @@ def test_hosts_that_are_off_rebuilt_or_have_a_new_key(ssh_hosts: SshHosts, ssh_s
 
     d.stop()
     eventually(lambda: list(needs_you(skep)), ["HostDown"])
-    assert f"warning: {d.address}" in skep.run("apply", "-f", "-", text=groups([a, b, c], [d]))
+    assert f"Warning: {d.address}" in skep.run("apply", "-f", "-", text=groups([a, b, c], [d]))
     skep.run("group", "destroy", "workers", "--wait")
     assert nodes(a) == ready([a, b, c], [])
 
