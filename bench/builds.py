@@ -14,9 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, redirect_stdout
 from pathlib import Path
 
+from tests.engines.restic_keys import key_costs
+
 from bench.album.figures import Case, Figure, compare
 from bench.album.installation import Site, bare_site
-from bench.album.keys import key_costs
 from bench.album.tasks import Tasks
 from bench.lab import ROOT
 from bench.rebuild import peak_mb

@@ -12,11 +12,11 @@ from tests.e2e.laptop import Laptop, laptop
 from tests.e2e.site.django_project import STACK, DjangoProject, django_project
 from tests.engines import restic
 from tests.engines.host import host_engine
+from tests.engines.restic_keys import create_repository
 from tests.git import commit
 
 from bench.album.data import Data
 from bench.album.distance import far_from_hosts
-from bench.album.keys import create_repository
 from bench.album.visitors import VARIABLE
 from bench.lab import run, until
 from bench.rest import LIMIT_S, await_rest

@@ -42,6 +42,7 @@ from skep.system.clock import SystemClock
 from tests.contract.engine_bed import WITHIN_S, name
 from tests.engines.host import NAME_SERVER, HostEngine, host_engine
 from tests.engines.restic import PASSWORD, RestServer, programs, rest_server, without_packs
+from tests.engines.restic_keys import CHEAP, create_repository
 from tests.fakes.restic import Content, SimSnapshot
 from tests.sim.loop import SimClock
 from tests.sim.world import World
@@ -74,6 +75,10 @@ class Bed(ABC):
         self.add("offsite", f"{self._server}/{self.path}")
         self.add("wrong", f"{self._server}/{self.path}", RESTIC_PASSWORD_FILE="other")
         self.add("cut", f"{self._server}1/{self.path}")
+
+    async def create_repository(self) -> None:
+        """Create `offsite`, unless it exists."""
+        assert await self.run(Init()) == Done()
 
     def add(self, repository: str, url: str, **more: str) -> None:
         """`more` has the names of secrets, which are also the files in `keys`."""
@@ -169,7 +174,7 @@ def listed(outcome: Outcome) -> tuple[Snapshot, ...]:
 
 async def new_volume(bed: Bed) -> str:
     """A volume with one row, and a repository for it."""
-    assert await bed.run(Init()) == Done()
+    await bed.create_repository()
     bed.write(volume := name(), "one")
     return volume
 
@@ -263,6 +268,11 @@ class RealBed(Bed):
         (self.keys / secret).write_text(content)
         if self.host.docker("info", "--format", "{{.Swarm.NodeID}}"):
             self.host.docker("secret", "create", secret, str(self.keys / secret))
+
+    async def create_repository(self) -> None:
+        """A key of restic's own would take much of each job's time."""
+        if not (folder := self.server.folder / self.path).exists():
+            create_repository(folder, PASSWORD, CHEAP)
 
     def folder(self, volume: str) -> Path:
         return self.host.folder / "d/volumes" / volume / "_data"

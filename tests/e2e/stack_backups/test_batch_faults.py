@@ -20,6 +20,7 @@ from tests.e2e.waiting import eventually
 from tests.engines import postgres, restic
 from tests.engines.freezes import paused
 from tests.engines.host import HostEngine
+from tests.engines.restic_keys import CHEAP, create_repository
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
@@ -178,6 +179,7 @@ def shop(host_engine: HostEngine, tmp_path_factory: pytest.TempPathFactory) -> I
         laptop(host_engine, disk_size="2g") as computer,
         restic.rest_server(host_engine, tmp_path_factory.mktemp("batches"), port=8018) as storage,
     ):
+        create_repository(storage.folder / REPOSITORY, restic.PASSWORD, CHEAP)
         computer.boot(1)
         computer.network.hub.publish(build_holding_restic(host_engine))
         computer.network.hub.publish(postgres.build_like_official(host_engine, IMAGE))

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from pathlib import Path
@@ -77,10 +78,8 @@ def test_the_next_deploy_brings_backups_and_removes_none(site: Site) -> None:
             deploy_notes(site)
             deploy_wiki(site, earlier)
         assert containers(site) == started
-        with phase("usual backups: a release, and a restore"):
+        with phase("usual backups: a release and a restore, and an implied schedule"), awaiting_nightly_backup(site):
             release_and_restore(site)
-        with phase("usual backups: an implied schedule"):
-            await_nightly_backup(site)
         with phase("usual backups: a written keep"):
             assert earlier <= seals(site, "wiki")
             thin_out_wiki(site, earlier)
@@ -158,10 +157,11 @@ def release_and_restore(site: Site) -> None:
     eventually(lambda: laptop.call("skep", "exec", "notes", "web", "--", "cat", "/data/note").stdout, "before\n")
 
 
-def await_nightly_backup(site: Site) -> None:
+@contextmanager
+def awaiting_nightly_backup(site: Site) -> Iterator[None]:
     """A policy without `schedule` backs up at night, and stops nothing, although the old defaults say `stopped`.
 
-    The stack's name gives the minute, and the time zone of its drill makes it night.
+    The stack's name gives the minute, and the time zone of its drill makes it night. The block runs during the wait.
     """
     due = datetime.now(UTC) + LEAD
     name = next(name for number in count() if usual_schedule(name := f"night{number}").startswith(f"{due.minute} "))
@@ -169,9 +169,10 @@ def await_nightly_backup(site: Site) -> None:
     policy = f'x-skep: {{backup: {{to: offsite, drill: "@yearly", timezone: {zone}}}}}\n'
     site.laptop.write(f"stacks/{name}/compose.yaml", policy + stack_file())
     site.laptop.skep("deploy", name, "--yes")
-    started = containers(site)
+    [started] = (line for line in containers(site) if line.startswith(f"/{name}_"))
+    yield
     eventually(lambda: len(seals(site, name)), 1, within_s=LEAD.total_seconds() + WITHIN_S, poll_s=10)
-    assert containers(site) == started
+    assert [line for line in containers(site) if line.startswith(f"/{name}_")] == [started]
 
 
 def thin_out_wiki(site: Site, earlier: set[str]) -> None:
