@@ -22,6 +22,7 @@ from skep.installation.hosts import build_watch, engine_socket, link_probe, pass
 from skep.installation.hosts.ssh_host import SshHost
 from skep.installation.platforms import compose_file
 from skep.installation.projects import health_checks
+from skep.installation.runtimes import python
 from skep.model.app_jobs import AppRole
 from skep.model.databases.databases import KNOWN_RECIPES, SERVERS
 from skep.model.docker import exec as docker_exec
@@ -73,6 +74,7 @@ def _constants() -> list[Script]:
         Script("doctor", doctor.PROBE_SCRIPT),
         Script("doctor", mounts.MOUNTS_SCRIPT),
         Script("doctor", mounts.HOST_SCRIPT),
+        Script("drain-gunicorn", python._DRAIN_SCRIPT, "bash"),
         Script("engine-socket", engine_socket._DIAL),
         Script("connect", proxy_connections._SCRIPT),
         Script("example", node_image.EXAMPLE_SCRIPT),

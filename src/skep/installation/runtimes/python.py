@@ -1,6 +1,7 @@
 """Plans the image of a Python project with pip or uv."""
 
 import re
+import shlex
 from collections.abc import Collection, Iterator
 
 from skep.installation.runtimes.code import Code, Table
@@ -36,12 +37,12 @@ _NAMES_FILES = re.compile(r"(?m)^[ \t]*(?:-(?!-hash)|\.|[^#\s]*/)|file:")
 _PIPFILE_VERSION = re.compile(r"""(?m)^[ \t]*python_(?:full_)?version[ \t]*=[ \t]*["'](3\.[0-9.]+)["']""")
 _UV_RANGE = re.compile(r"[0-9<>=!~,.* ]{1,60}")
 
-_DRAIN_STEP = rf"""# Gunicorn drops its queue of requests at SIGTERM, so it gets that signal once the queue is empty.
-RUN printf '%s\n' '#!/bin/bash' \
-  'stop() {{ while grep -qsE " 0A [0-9A-F]+:0*[1-9A-F]" /proc/net/tcp*; do sleep 0.1; done; kill $!; }}' \
-  'trap stop TERM; "$@" &' \
-  'while kill -0 $! 2>/dev/null; do wait $!; done; wait $!' \
-  >/usr/local/bin/{DRAIN_GUNICORN} && chmod +x /usr/local/bin/{DRAIN_GUNICORN}"""
+_DRAIN_SCRIPT = """\
+#!/bin/bash
+stop() { while grep -qsE " 0A [0-9A-F]+:0*[1-9A-F]" /proc/net/tcp*; do sleep 0.1; done; kill $!; }
+trap stop TERM; "$@" &
+while kill -0 $! 2>/dev/null; do wait $!; done; wait $!
+"""
 """The pattern finds a listening socket (state 0A) with connections in its queue. Each signal ends a `wait` early."""
 
 
@@ -63,7 +64,7 @@ def plan_python(code: Code, web_command: str, sample_names: Collection[str]) -> 
         f"FROM python:{version}",
         *assets.tools,
         f"RUN pip install --no-cache-dir {_uv_requirement(pyproject)}" if installer == "uv" else "",
-        _DRAIN_STEP if drains else "",
+        _drain_step() if drains else "",
         "RUN useradd --uid 1000 --create-home app && install -d -o app -g app /app",
         f"USER {USER}",
         "WORKDIR /app",
@@ -86,6 +87,13 @@ def plan_python(code: Code, web_command: str, sample_names: Collection[str]) -> 
         offered_release=django.migration() if django else other_release,
         notes=(*notes, *assets.notes, *ignore_notes(code)),
     )
+
+
+def _drain_step() -> str:
+    path = f"/usr/local/bin/{DRAIN_GUNICORN}"
+    lines = ("RUN printf '%s\\n'", *map(shlex.quote, _DRAIN_SCRIPT.splitlines()), f">{path} && chmod +x {path}")
+    comment = "# Gunicorn drops its queue of requests at SIGTERM, so it gets that signal once the queue is empty.\n"
+    return comment + " \\\n  ".join(lines)
 
 
 def _installer(code: Code, pyproject: Table) -> str:
