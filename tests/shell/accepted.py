@@ -192,6 +192,7 @@ STRINGS = {
     "Steps of a Dockerfile": [
         "installation/runtimes/node.py:plan_assets",
         "installation/runtimes/node.py:plan_node",
+        "installation/runtimes/python.py:_drain_step",
         "installation/runtimes/python.py:_pip_steps",
         "installation/runtimes/python.py:plan_python",
     ],
